@@ -18,6 +18,7 @@ use crate::trial::{Evidence, Failure, Trial, Tried};
 const RUNS: usize = 3;
 /// The memory of a cluster's JVMs and a program.
 const RUN_BYTES: u64 = 2 << 30;
+const NO_VERDICT: &str = "the run gave no verdict";
 const INTERRUPTED: &str = "the search was interrupted";
 
 /// What Apache Kafka showed of a finding. It is displayed as a phrase.
@@ -52,6 +53,18 @@ impl Confirmation {
     fn new(kafka: &Installation, reason: Option<String>) -> Self {
         let (version, reasons) = (kafka.version.clone(), Vec::from_iter(reason));
         Self { version, runs: 0, reproduced: 0, reasons, evidence: None }
+    }
+
+    /// A copy without the errors of the runs that gave no verdict, which can quote a record.
+    pub(crate) fn without_errors(&self) -> Self {
+        let mut reasons = self.reasons.clone();
+        for reason in &mut reasons {
+            if let Some(start) = reason.find(NO_VERDICT) {
+                reason.truncate(start + NO_VERDICT.len());
+            }
+        }
+        reasons.dedup();
+        Self { version: self.version.clone(), reasons, evidence: None, ..*self }
     }
 
     /// Counts a run of a finding's plan, and returns how it ended.
@@ -90,10 +103,7 @@ fn describe(trial: &Trial<Evidence>, plan: &Plan) -> String {
             format!("the run failed{manner} with \"{}\"", failure.evidence.explanation.title)
         }
         Trial::Inconclusive(reason) | Trial::Detached(reason) => {
-            format!(
-                "the run gave no verdict: {}",
-                shorten_paths(reason.lines().next().unwrap_or_default())
-            )
+            format!("{NO_VERDICT}: {}", shorten_paths(reason.lines().next().unwrap_or_default()))
         }
     }
 }

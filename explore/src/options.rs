@@ -1,6 +1,6 @@
 //! What to explore, and for how long.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::num::{NonZeroU16, NonZeroUsize};
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use scenarios::file::{ScenarioFile, UserCommand, printable, shell_word};
-use scenarios::internal::{check_pointer, user_command};
+use scenarios::internal::{Secrets, check_pointer, user_command};
 use scenarios::output::{Expectation, Guarantee, Identity, listed};
 use testkit::model::BackendKind;
 use testkit::model::internal::is_sensitive;
@@ -56,6 +56,10 @@ pub struct Options<'a> {
     pub input_key: Option<String>,
     /// Configuration for every node, such as that of SASL or TLS. No finding stores it.
     pub settings: BTreeMap<String, String>,
+    /// The properties files that some of `settings` were read from. A replay command names them.
+    pub config_files: Vec<PathBuf>,
+    /// The keys of `settings` whose values are from those files.
+    pub keys_from_files: BTreeSet<String>,
     /// The rules that the nodes follow. The default is those of `file`, or else Highwater's.
     pub rules: Option<testkit::model::Rules>,
     /// The release of Apache Kafka that the nodes imitate. The default is that of `file`.
@@ -125,6 +129,8 @@ impl Options<'_> {
             inputs: Vec::new(),
             input_key: None,
             settings: BTreeMap::new(),
+            config_files: Vec::new(),
+            keys_from_files: BTreeSet::new(),
             rules: None,
             kafka_version: None,
             cluster,
@@ -243,9 +249,11 @@ impl Options<'_> {
         quote(&shown) + if hidden.is_empty() { "" } else { " ..." }
     }
 
-    /// The shell command that replays `file`.
-    pub(crate) fn replay(&self, file: &Path) -> String {
-        self.replay_with(file, BackendKind::Real, |text, _| shell_word(text), &quote(&self.command))
+    /// The shell command that replays `file`, once the user has put the secrets back.
+    pub(crate) fn replay(&self, file: &Path, secrets: &Secrets) -> String {
+        let show = |text: &str| shell_word(&secrets.mask(text));
+        let program = Vec::from_iter(self.command.iter().map(|word| show(&word.to_string_lossy())));
+        self.replay_with(file, BackendKind::Real, |text, _| show(text), &program.join(" "))
     }
 
     /// Like [`Options::replay`], but without the user's commands and settings, which may hold passwords.
@@ -253,7 +261,11 @@ impl Options<'_> {
         self.replay_with(
             file,
             backend,
-            |_, option| if option == "set" { "VALUE" } else { "COMMAND" }.to_owned(),
+            |_, option| match option {
+                "set" => "VALUE".to_owned(),
+                "config-file" => "FILE".to_owned(),
+                _ => "COMMAND".to_owned(),
+            },
             "PROGRAM",
         )
     }
@@ -262,7 +274,7 @@ impl Options<'_> {
         &self,
         file: &Path,
         backend: BackendKind,
-        show: fn(&str, &str) -> String,
+        show: impl Fn(&str, &str) -> String,
         program: &str,
     ) -> String {
         let timeout = Some(self.command_timeout).filter(|it| *it != DEFAULT_COMMAND_TIMEOUT);
@@ -284,10 +296,16 @@ impl Options<'_> {
             self.services.is_empty().then(|| format!("-- {program}")),
         ];
         let services = self.services.iter().map(|(name, script)| pair("service", (name, script)));
-        let settings = self.settings.iter().map(|(key, value)| match is_sensitive(key) {
+        let files = self
+            .config_files
+            .iter()
+            .map(|path| format!("--config-file {}", show(&path.to_string_lossy(), "config-file")));
+        let sets = self.settings.iter().filter(|(key, _)| !self.keys_from_files.contains(*key));
+        let sets = sets.map(|(key, value)| match is_sensitive(key) {
             true => format!("--set {}=VALUE", shell_word(key)),
             false => pair("set", (key, value)),
         });
+        let settings = files.chain(sets);
         let words = Vec::from_iter(services.chain(settings).chain(words.into_iter().flatten()));
         format!("highwater scenario run {path} --{backend} {}", words.join(" "))
     }
@@ -318,7 +336,7 @@ mod tests {
         let file = Path::new("my findings/finding-1.yaml");
         let start = "highwater scenario run 'my findings/finding-1.yaml' --real";
         assert_eq!(
-            options.replay(file),
+            options.replay(file, &Secrets::default()),
             format!(r"{start} --check 'psql secret' --port 9092 -- app 'it'\''s' ''")
         );
         assert_eq!(
@@ -339,13 +357,30 @@ mod tests {
         };
         let replay = |rest| format!("highwater scenario run f.yaml --real --service pay={rest}");
         let full = "'pay --password x' --set ssl.key.password=VALUE --instances 2 --workload post";
-        assert_eq!(options.replay(Path::new("f.yaml")), replay(full));
+        assert_eq!(options.replay(Path::new("f.yaml"), &Secrets::default()), replay(full));
         let outline = "COMMAND --set ssl.key.password=VALUE --instances 2 --workload COMMAND";
         assert_eq!(options.replay_outline(Path::new("f.yaml"), BackendKind::Real), replay(outline));
         assert_eq!(
             (options.program_name().as_str(), options.job_count().unwrap()),
             ("pay", Some(1))
         );
+    }
+
+    #[test]
+    fn a_replay_names_the_properties_file_instead_of_its_keys() {
+        let settings = [("ssl.key.password", "hush"), ("num.partitions", "2")];
+        let options = Options {
+            command: vec!["app".into()],
+            settings: settings.map(|(key, value)| (key.into(), value.into())).into(),
+            config_files: vec!["/my files/a.properties".into()],
+            keys_from_files: ["ssl.key.password".into()].into(),
+            ..options()
+        };
+        let replay = |rest| format!("highwater scenario run f.yaml --real --config-file {rest}");
+        let full = "'/my files/a.properties' --set num.partitions=2 -- app";
+        assert_eq!(options.replay(Path::new("f.yaml"), &Secrets::default()), replay(full));
+        let outline = "FILE --set num.partitions=VALUE -- PROGRAM";
+        assert_eq!(options.replay_outline(Path::new("f.yaml"), BackendKind::Real), replay(outline));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use scenarios::file::{Mistakes, Report, RunOptions, ScenarioFile, Verdict};
-use scenarios::internal::{Data, prepare_search, report_on_kafka};
+use scenarios::internal::{Data, Secrets, prepare_search, report_on_kafka};
 use scenarios::output::{Expectation, Records};
 use serde_json::{Value, json};
 use testkit::model::action::Produce;
@@ -70,6 +70,7 @@ impl Runner {
         run.check.clone_from(&options.check);
         run.reset.clone_from(&options.reset);
         run.captures_output = true;
+        run.further_secrets = Secrets::of_settings(&options.settings);
         let (expectation, input) = (options.expectation()?, Input::new(options, None)?);
         let first_port = options.port.map(Into::into);
         let mut runner = Self {
@@ -113,6 +114,10 @@ impl Runner {
             self.stored_records.clone_from(&expectation.records);
         }
         self.expected = arguments.into();
+    }
+
+    pub(crate) fn secrets(&self) -> Secrets {
+        self.options.secrets()
     }
 
     pub(crate) fn input_of(&self, plan: &Plan) -> &Input {

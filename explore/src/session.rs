@@ -393,7 +393,7 @@ impl Session<'_> {
             replay: options.replay_outline(&path, BackendKind::Real),
             relative_replay: options.replay_outline(relative(&path), BackendKind::Real),
             kafka: None,
-            full_replay: options.replay(&path),
+            full_replay: options.replay(&path, &self.runner.secrets()),
             scenario: String::new(),
             run,
         }

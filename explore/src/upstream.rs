@@ -1,4 +1,6 @@
 //! Writes a finding as a short Markdown report, for the maintainers of a program, a client or Kafka.
+//!
+//! It is meant to be published, so it has no key or value of a record, and nothing that a command printed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,12 +70,12 @@ pub(crate) fn render(
         0 => "was not rerun".to_owned(),
         runs => format!("recurred there in {} of {}", finding.reproduced, count(runs, "rerun")),
     };
-    let kafka = finding
-        .kafka
-        .as_ref()
-        .map_or("not replayed on Apache Kafka".to_owned(), ToString::to_string);
+    let kafka = finding.kafka.as_ref().map_or("not replayed on Apache Kafka".to_owned(), |kafka| {
+        kafka.without_errors().to_string()
+    });
     let mut text = format!("{MARKER}\n# {}\n\n", escape(&explanation.heading()));
-    text += &format!("{}\n\n", escape(&explanation.to_string()));
+    let sentences = [Some(&*explanation.text_without_records), explanation.remedy.as_deref()];
+    text += &format!("{}\n\n", escape(&Vec::from_iter(sentences.into_iter().flatten()).join(" ")));
     text += &format!("- It was {}.\n", escape(&kafka));
     let imitated =
         finding.kafka_version.map(|version| format!(" with the APIs of Kafka {version}"));
@@ -91,7 +93,7 @@ pub(crate) fn render(
     steps.extend(finding.faults.iter().map(|fault| format!("Inject a fault: {fault}")));
     let result = run.output.iter().map(|output| match finding.explanation.kind {
         ViolationKind::Behavior => finding.explanation.title.clone(),
-        _ => output.comparison.to_string(),
+        _ => output.comparison.describe(false),
     });
     steps.extend(result.map(|result| format!("Check the result: {result}")));
     text.extend((1..).zip(steps).map(|(number, step)| format!("{number}. {}.\n", escape(&step))));
@@ -104,8 +106,8 @@ pub(crate) fn render(
     let faulted = faulted.map(|call| call.position).take(MAX_FAULTED_REQUESTS);
     let positions = BTreeSet::from_iter(faulted.chain(explanation.evidence.iter().copied()));
     for entry in positions.iter().filter_map(|at| run.journal.get(*at)).take(MAX_REQUESTS) {
-        text +=
-            &format!("    {:7.3}  {}\n", entry.at_us as f64 / 1e6, printable(&entry.to_string()));
+        let line = printable(&entry.without_records().to_string());
+        text += &format!("    {:7.3}  {line}\n", entry.at_us as f64 / 1e6);
     }
     text.extend((positions.len() > MAX_REQUESTS).then_some("    ...\n"));
     let (needs, backend) = match obstacle {

@@ -5,6 +5,8 @@ pub use crate::application::command::user_command;
 #[cfg(feature = "host")]
 pub use crate::application::lifetime::{Fate, Lifetime};
 #[cfg(feature = "host")]
+pub use crate::application::secrets::Secrets;
+#[cfg(feature = "host")]
 pub use crate::file::data::{Data, prepare_search};
 pub use crate::file::limits::{Limits, parse_shape};
 pub use crate::file::narration::HOLDS;

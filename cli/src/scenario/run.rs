@@ -15,7 +15,7 @@ use clap::{ArgGroup, Args};
 use explore::internal::{Accepted, Replayed, describe_unmatched};
 use replication::bugs::HistoricalBug;
 use scenarios::file::{Report, RunOptions, Verdict, printable};
-use scenarios::internal::user_command;
+use scenarios::internal::{Secrets, user_command};
 use testkit::harness::{Harness, Host};
 use testkit::history::Recorder;
 use testkit::model::internal::check_kafka_setup;
@@ -202,8 +202,11 @@ impl RunArguments {
             (_, true) => BackendKind::Kafka,
             _ => BackendKind::Simulated,
         };
-        let (services, settings) = (self.application.services()?, self.application.settings()?);
-        ensure!(settings.is_empty() || self.real || self.kafka, "--set needs --real or --kafka");
+        let (services, settings) =
+            (self.application.services()?, self.application.settings()?.values);
+        let option =
+            if self.application.settings.sets.is_empty() { "--config-file" } else { "--set" };
+        ensure!(settings.is_empty() || self.real || self.kafka, "{option} needs --real or --kafka");
         ensure!(
             (self.command.is_empty() && services.is_empty()) || backend != BackendKind::Simulated,
             "a command cannot connect to the simulator; add --real before `--`"
@@ -236,6 +239,7 @@ impl RunArguments {
         let mut options = RunOptions::default();
         (options.command, options.interrupted) = (command.transpose()?, Some(&INTERRUPTED));
         (options.check, options.reset) = (self.check.clone(), self.reset.clone());
+        options.further_secrets = Secrets::of_settings(&settings);
         Ok(Plan {
             backend,
             seed: self.seed,

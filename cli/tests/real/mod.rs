@@ -2,6 +2,7 @@
 //! crate can demonstrate is tested there instead.
 
 mod accept_backoff;
+mod access;
 mod acls;
 mod actions;
 mod advertise;
@@ -25,6 +26,7 @@ mod eligible_leaders;
 mod event_log;
 mod explore;
 mod explore_random;
+mod explore_secrets;
 mod explore_teams;
 mod explore_verdicts;
 mod explore_warnings;
@@ -49,6 +51,7 @@ mod log_dirs;
 #[cfg(target_os = "linux")]
 mod memory;
 mod metrics;
+mod min_isr;
 mod model_check;
 mod moves;
 mod node_failures;
@@ -72,6 +75,7 @@ mod tiered_storage;
 mod tls;
 mod tools;
 mod transactions;
+mod users_files;
 mod voters;
 mod what_if;
 mod wiped_node;

@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use protocol::ApiKey;
+use scenarios::internal::shown;
 use scenarios::output::{Record, RecordId};
 use testkit::model::internal::{
     Batch, ClientHistory, Interruption, TransactionState, deliveries, is_change, program_calls,
@@ -15,6 +16,8 @@ use testkit::model::journal::{Entry, ProgramChange};
 use super::Recording;
 use super::sources::{self, Source, Sources};
 use super::stage::Stage;
+
+const MAX_NAME_CHARS: usize = 48;
 
 /// One attempt to write a record.
 #[derive(Clone, Copy)]
@@ -66,6 +69,8 @@ pub(super) struct History<'a> {
     pub(super) output: Option<String>,
     /// The offset commits that took effect, in order.
     pub(super) commits: Vec<Part<'a>>,
+    /// Whether sentences may have the keys and values of records.
+    pub(super) quotes_records: bool,
     attempts: BTreeMap<RecordId, Vec<Attempt<'a>>>,
     sources: &'a Sources,
 }
@@ -112,7 +117,30 @@ impl<'a> History<'a> {
             calls.iter().filter(|it| stored.contains(&it.position)).flat_map(|it| it.parts());
         let commits = commits.filter(|commit| commit.partition.applied).collect();
         let output = stage.output.clone();
-        Self { recording, calls, clients, interruptions, output, commits, attempts, sources }
+        Self {
+            recording,
+            calls,
+            clients,
+            interruptions,
+            output,
+            commits,
+            quotes_records: true,
+            attempts,
+            sources,
+        }
+    }
+
+    /// A record's id, shortened and in backquotes, or else its number among the run's wrong records.
+    pub(super) fn name(&self, record: &RecordId) -> String {
+        if !self.quotes_records {
+            let violations = self.recording.comparison.violations.iter();
+            let wrong = violations.flat_map(|violation| &violation.records);
+            let earlier = wrong.take_while(|difference| difference.record != *record).count();
+            return format!("record #{}", earlier + 1);
+        }
+        let id = shown(&record.id);
+        let start: String = id.chars().take(MAX_NAME_CHARS).collect();
+        format!("`{start}{}`", if start.len() < id.len() { "..." } else { "" })
     }
 
     pub(super) fn requests(&self, api: ApiKey) -> impl DoubleEndedIterator<Item = Call<'a>> {

@@ -9,7 +9,7 @@ use scenarios::output::{
 use testkit::model::journal::{Applied, Delivery, Event, ProgramChange};
 
 use super::history::{Attempt, Call, History, Part, event};
-use super::sources::{Source, name, offsets};
+use super::sources::{Source, offsets};
 use super::{Cause, MAX_TRIED_RECORDS, Match, rewind, share};
 
 const WEAK_ACKS: &str = "The producer does not wait for replication";
@@ -80,7 +80,7 @@ fn first_match(history: &History<'_>, violation: &Violation, rules: &[Rule]) -> 
 
 impl<'a> Missing<'_, 'a> {
     pub(super) fn name(&self) -> String {
-        name(&self.difference.record)
+        self.history.name(&self.difference.record)
     }
 
     /// A sentence on the extent of the loss.
@@ -381,7 +381,7 @@ fn commit_before_output(missing: &Missing<'_, '_>) -> Option<Match> {
     let records = if source.is_some() { skipped.len() } else { missing.violation.copies() };
     let subject = if records == 1 { "it was" } else { "they were" };
     if source.is_none() {
-        let records = listed(missing.violation.records.iter().map(|it| name(&it.record)));
+        let records = listed(missing.violation.records.iter().map(|it| history.name(&it.record)));
         text += &format!(" while no broker had acknowledged {records}.");
     } else if history.deliveries(source).is_empty() {
         text += &format!(", although it had never fetched {}.", offsets(skipped));
@@ -584,7 +584,8 @@ pub(super) fn without_acks(
         cause: Cause::WeakAcks,
         title: WEAK_ACKS,
         text: format!(
-            "The producer writes to {topic} with acks=0, so it never learns whether a broker has a record: {violation}."
+            "The producer writes to {topic} with acks=0, so it never learns whether a broker has a record: {}.",
+            violation.describe(history.quotes_records)
         ),
         remedy: Some("Set acks=all."),
         evidence: found.map_or(vec![write.position], |it| it.evidence.clone()),

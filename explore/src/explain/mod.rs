@@ -164,6 +164,9 @@ pub struct Explanation {
     pub title: String,
     /// What happened.
     pub text: String,
+    /// The same for people who must not see the records.
+    #[serde(skip)]
+    pub(crate) text_without_records: String,
     /// What to change, if the cause is known.
     pub remedy: Option<String>,
     /// The positions of the journal entries that show it, in ascending order.
@@ -252,13 +255,17 @@ impl Recording {
         let explain = |violation: &Violation,
                        rules: fn(&History<'_>, &Violation) -> Option<Match>| {
             let (stage, own) = stage::blame(&whole, &flow, &sources, violation);
-            Some((rules(&history(&stage), &own)?, stage, own))
+            let mut history = history(&stage);
+            let found = rules(&history, &own)?;
+            history.quotes_records = false;
+            let text_without_records = printable(&rules(&history, &own)?.text);
+            Some((found, text_without_records, stage, own))
         };
         // The rules also conclude from the absence of requests, which needs the whole journal.
         let mut explicable = violations.iter().filter(|_| self.dropped_entries == 0);
-        let (Match { cause, title, text, remedy, mut evidence }, stage, own) = (explicable
-            .find_map(|it| explain(it, apply_rules)))
-        .or_else(|| explain(gravest, |history, it| Some(last_resort(history, it))))?;
+        let (Match { cause, title, text, remedy, mut evidence }, text_without_records, stage, own) =
+            (explicable.find_map(|it| explain(it, apply_rules)))
+                .or_else(|| explain(gravest, |history, it| Some(last_resort(history, it))))?;
         let is_stall =
             matches!(cause, Cause::Stall | Cause::CrashLoop) && self.dropped_entries == 0;
         let former_cause = is_stall.then(|| lost::former_cause(&history(&stage), &own)).flatten();
@@ -268,7 +275,17 @@ impl Recording {
         let (title, remedy) = (title.to_owned(), remedy.map(str::to_owned));
         let (kind, text) = (own.kind, printable(&text));
         Some((
-            Explanation { kind, cause, service, title, text, remedy, evidence, former_cause },
+            Explanation {
+                kind,
+                cause,
+                service,
+                title,
+                text,
+                text_without_records,
+                remedy,
+                evidence,
+                former_cause,
+            },
             own,
         ))
     }

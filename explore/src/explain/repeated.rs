@@ -8,7 +8,7 @@ use testkit::model::journal::ProgramChange;
 
 use super::history::{Attempt, Call, History, Redelivery, event};
 use super::lost::{offsets_outside_transaction, premature_commit};
-use super::sources::{Source, name};
+use super::sources::Source;
 use super::{Cause, MAX_TRIED_RECORDS, Match, share};
 
 /// Two copies of a record, with the attempts that wrote them.
@@ -41,7 +41,8 @@ pub(super) fn duplicated(history: &History<'_>, difference: &Difference) -> Opti
     let pairs =
         writers.windows(2).filter(|pair| difference.expected == 1 || !pair[0].call.succeeded());
     pairs.into_iter().find_map(|pair| {
-        let (record, source) = (name(&difference.record), history.source(&difference.record));
+        let (record, source) =
+            (history.name(&difference.record), history.source(&difference.record));
         let copies = Copies { history, record, source, first: pair[0], second: pair[1] };
         match copies.first.call.transactional_id {
             Some(_) => copies.in_transactions(),
@@ -298,11 +299,12 @@ pub(super) fn reordered(history: &History<'_>, violation: &Violation) -> Option<
         if first.call.transactional_id.is_some() {
             return None;
         }
-        let (late_name, batch) = (name(&late.record), retry.batch);
+        let (late_name, batch) = (history.name(&late.record), retry.batch);
+        let key = late.record.key.as_deref()?;
+        let key = if history.quotes_records { &format!("key {key}") } else { "the same key" };
         let overtaking = format!(
-            "{}, a later record of key {}, was appended at offset {}",
-            name(&early.record),
-            late.record.key.as_deref()?,
+            "{}, a later record of {key}, was appended at offset {}",
+            history.name(&early.record),
             overtaker.offset
         );
         let result = format!("so {late_name} follows at offset {}", retry.offset);
@@ -361,9 +363,9 @@ pub(super) fn overtaken_after_commit(
             commit.offset(),
             source.offset,
             resumed.offset(),
-            name(&early.record),
+            history.name(&early.record),
             overtaker.batch,
-            name(&late.record)
+            history.name(&late.record)
         );
         let evidence = [commit.call, resumed.call, overtaker.call, delayed.call];
         Some(premature_commit(text, evidence.map(|it| it.position).to_vec()))
@@ -381,7 +383,7 @@ pub(super) fn unexpected(history: &History<'_>, violation: &Violation) -> Option
         })?;
     let result = format!(
         "and then wrote {} to {}, which it never writes without faults",
-        name(&difference.record),
+        history.name(&difference.record),
         written.batch
     );
     let mut found = reprocessing(history, &redelivery, &result);

@@ -1,4 +1,4 @@
-//! Finds the input record behind each expected record, and names records in sentences.
+//! Finds the input record behind each expected record, and names offsets in sentences.
 //!
 //! A way to match them counts only if it works for every record of a topic, so that a chance
 //! resemblance does not put a wrong offset into an explanation. In a pipeline, the source is in the
@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scenarios::internal::{fingerprint, id_in, shown};
+use scenarios::internal::{fingerprint, id_in};
 use scenarios::output::{Comparison, Record, RecordId, ViolationKind, input_records, listed};
 use testkit::model::internal::Part;
 use testkit::model::journal::Entry;
@@ -15,7 +15,6 @@ use super::stage::Flow;
 
 /// Beyond this many pairs of records, no value is searched for in another.
 const MAX_PAIRS: usize = 250_000;
-const MAX_NAME_CHARS: usize = 48;
 
 /// The position of an input record.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -168,11 +167,4 @@ pub(super) fn offsets(offsets: impl IntoIterator<Item = i64>) -> String {
         }
         _ => format!("offsets {}", listed(sorted)),
     }
-}
-
-/// A record's id, shortened and in backquotes.
-pub(super) fn name(record: &RecordId) -> String {
-    let id = shown(&record.id);
-    let start: String = id.chars().take(MAX_NAME_CHARS).collect();
-    format!("`{start}{}`", if start.len() < id.len() { "..." } else { "" })
 }

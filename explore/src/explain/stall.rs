@@ -32,7 +32,7 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
     let calls = &history.calls[..history.calls.partition_point(|call| call.started() <= until)];
     let failure = calls.iter().copied().rfind(|call| recording.is_new_failure(*call));
     let mut evidence: Vec<usize> = failure.iter().map(|call| call.position).collect();
-    let mut text = sentence(violation);
+    let mut text = sentence(history, violation);
     if let Some(failure) = failure {
         let is_same =
             |it: &Call<'_>| it.errors == failure.errors && it.delivery == failure.delivery;

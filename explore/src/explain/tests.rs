@@ -157,6 +157,8 @@ fn assert_explains(recording: &Recording, cause: &str, text: &str) {
     let explanation = recording.explain().unwrap();
     assert_eq!((explanation.cause.to_string().as_str(), explanation.text.as_str()), (cause, text));
     assert!(!explanation.evidence.is_empty());
+    let upstream = &explanation.text_without_records;
+    assert!(!upstream.contains('`') && !upstream.contains("(a"), "{upstream}");
 }
 
 fn half_done() -> Run {
@@ -442,8 +444,13 @@ fn recorded_findings_are_explained() {
         for explanation in problems.into_iter().map(|problem| problem.explanation) {
             assert!(explanation.cause.is_known(), "{name}: {explanation}");
             text += &format!("{name}: {}\n  {}\n", explanation.cause, explanation.text);
+            if explanation.text_without_records != explanation.text {
+                text += &format!("  Upstream: {}\n", explanation.text_without_records);
+            }
             for position in explanation.evidence {
                 text += &format!("  > {}\n", recording.journal[position].event);
+                let line = recording.journal[position].without_records().event.to_string();
+                assert!(!line.contains("[\""), "{name}: {line}");
             }
         }
     }

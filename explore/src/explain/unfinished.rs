@@ -12,8 +12,8 @@ pub(crate) fn describe(call: Call<'_>) -> String {
     format!("{} to {} {}", call.api.name(), call.broker(), call.outcome())
 }
 
-pub(super) fn sentence(violation: &Violation) -> String {
-    let phrase = violation.to_string();
+pub(super) fn sentence(history: &History<'_>, violation: &Violation) -> String {
+    let phrase = violation.describe(history.quotes_records);
     let mut letters = phrase.chars();
     letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).chain(['.']).collect()
 }
@@ -58,7 +58,7 @@ pub(super) fn failed_check(history: &History<'_>, violation: &Violation) -> Matc
     Match {
         cause: Cause::CheckFailed,
         title: "The check fails",
-        text: format!("{}{facts}", sentence(violation)),
+        text: format!("{}{facts}", sentence(history, violation)),
         remedy: history.deliveries(None).first().map(|it| match it.call.session_epoch {
             Some(_) => "If effects are repeated, make them idempotent, because a share group delivers at \
                  least once. If they are missing, accept records only after them.",
@@ -71,7 +71,7 @@ pub(super) fn failed_check(history: &History<'_>, violation: &Violation) -> Matc
 }
 
 pub(super) fn failed_workload(history: &History<'_>, violation: &Violation) -> Match {
-    let mut text = sentence(violation);
+    let mut text = sentence(history, violation);
     let interruption = history.interruptions.first();
     let failure = history.calls.iter().find(|it| !it.faults.is_empty() && !it.succeeded());
     text.extend(interruption.map(|it| format!(" A service {}.", it.change)));
@@ -118,7 +118,7 @@ fn consumer_facts(history: &History<'_>) -> (String, Vec<usize>) {
 
 pub(super) fn unexplained(history: &History<'_>, violation: &Violation) -> Match {
     let (facts, mut evidence) = consumer_facts(history);
-    let mut text = sentence(violation) + &facts;
+    let mut text = sentence(history, violation) + &facts;
     if let Some(failure) = history.calls.iter().find(|it| !it.faults.is_empty() && !it.succeeded())
     {
         text += &format!(" Its {}.", describe(*failure));

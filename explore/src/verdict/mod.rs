@@ -50,7 +50,7 @@ const CHECKS: [(&str, Cause, Check); 11] = [
 struct Sign {
     at: Duration,
     title: &'static str,
-    /// A predicate for the instance, and perhaps further sentences.
+    /// A predicate for the instance, and perhaps further sentences. It quotes no record.
     text: String,
     remedy: &'static str,
     evidence: Vec<usize>,
@@ -98,12 +98,14 @@ impl Verdict {
                 }
                 evidence.sort_unstable();
                 evidence.dedup();
+                let text = printable(&format!("{} {text}", life.subject()));
                 let explanation = Explanation {
                     kind: ViolationKind::Behavior,
                     cause,
                     service: (service != MAIN_SERVICE).then(|| service.clone()),
                     title: title.to_owned(),
-                    text: printable(&format!("{} {text}", life.subject())),
+                    text_without_records: text.clone(),
+                    text,
                     remedy: Some(remedy.to_owned()),
                     evidence,
                     former_cause: None,

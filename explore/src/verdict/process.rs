@@ -124,8 +124,10 @@ pub(super) fn storm(life: &Life<'_>) -> Option<Sign> {
                 text: format!(
                     "made {limit} {noun} in {:.1} s without progress.{}",
                     (until - from).as_secs_f64(),
-                    Call::of(&journal[last])
-                        .map_or(String::new(), |call| format!(" The last: {}.", call.entry.event))
+                    Call::of(&journal[last]).map_or(String::new(), |call| format!(
+                        " The last: {}.",
+                        call.entry.without_records().event
+                    ))
                 ),
                 remedy: "Wait before each retry, and for longer after each failure.",
                 evidence: vec![first, last],

@@ -3,23 +3,22 @@
 //! Each gets its own process group, which is killed when it exits, when the scenario ends, and when
 //! this process dies.
 
-use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
-use std::io::{PipeReader, Read};
+use std::fs;
 use std::num::NonZeroUsize;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{self, Receiver};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, thread};
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
 use testkit::real::ExitGuard;
 
+use super::output::Output;
+use super::secrets::Secrets;
 use crate::file::{MAIN_INSTANCE, printable};
 
 /// The environment variable in which the program receives the brokers' addresses.
@@ -28,10 +27,6 @@ pub const BOOTSTRAP_VARIABLE: &str = "HIGHWATER_BOOTSTRAP";
 const USUAL_BOOTSTRAP_VARIABLE: &str = "KAFKA_BOOTSTRAP_SERVERS";
 const BOOTSTRAP_PLACEHOLDER: &str = "{bootstrap}";
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Of a process's captured output, this much of the end is kept.
-const MAX_OUTPUT_BYTES: usize = 16 << 10;
-/// A process that has left the group can keep the output pipe open indefinitely.
-const END_OF_OUTPUT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The unit of the CPU times in `/proc`.
 const TICK_MS: u64 = 10;
@@ -86,11 +81,17 @@ impl UserCommand {
             Some(path) => std::env::split_paths(&path).any(|dir| is_executable(&dir.join(program))),
             None => true,
         };
-        ensure!(
-            exists,
-            "cannot run {program:?}: no such executable; check the path and PATH, and use \
-             `-- sh -c '...'` for a shell command"
-        );
+        if !exists {
+            // It may be a whole shell command, or the assignment of a variable.
+            let mut secrets = Secrets::default();
+            secrets.add_environment();
+            secrets.add_command(words);
+            bail!(
+                "cannot run {:?}: no such executable; check the path and PATH, and use \
+                 `-- sh -c '...'` for a shell command",
+                secrets.mask(&program.to_string_lossy())
+            );
+        }
         Ok(Self::of(vec![(MAIN_INSTANCE.to_owned(), words.to_vec())], timeout))
     }
 
@@ -167,6 +168,12 @@ impl UserCommand {
         self.services.iter().map(|(name, _)| name.as_str())
     }
 
+    /// The words of each service and of the workload.
+    pub(crate) fn command_lines(&self) -> impl Iterator<Item = Vec<OsString>> {
+        let services = self.services.iter().map(|(_, words)| words.clone());
+        services.chain(self.workload.as_deref().map(shell))
+    }
+
     /// Whether it is more than one copy of one command.
     pub(crate) fn is_application(&self) -> bool {
         self.instances > 1 || self.workload.is_some() || self.service_names().ne([MAIN_INSTANCE])
@@ -192,6 +199,7 @@ impl UserCommand {
         &self,
         words: &[OsString],
         paths: &[(&str, &Path)],
+        secrets: &Arc<Secrets>,
         captures_output: bool,
     ) -> Result<Process> {
         let (program, arguments) = words.split_first().context("the command is empty")?;
@@ -204,15 +212,20 @@ impl UserCommand {
             // Outside the foreground process group, reading from a terminal would suspend it.
             .stdin(Stdio::null())
             .process_group(0);
-        let mut capture = None;
-        if captures_output {
-            let (reader, writer) = std::io::pipe()?;
-            command.stdout(writer.try_clone()?).stderr(writer);
-            capture = Some(Capture::start(reader)?);
-        }
+        let output = if captures_output {
+            Output::capture(&mut command, secrets)?
+        } else {
+            Output::forward(&mut command, secrets)?
+        };
         let child = command.spawn().with_context(|| format!("cannot run {program:?}"))?;
         let guard = ExitGuard::new(&format!("kill -s KILL -- -{}", child.id()), &[]);
-        Ok(Process { group: Some(Arc::new(child.id())), child, guard: Some(guard), capture })
+        Ok(Process {
+            group: Some(Arc::new(child.id())),
+            child,
+            guard: Some(guard),
+            output,
+            captures_output,
+        })
     }
 }
 
@@ -224,31 +237,6 @@ fn substitute(argument: &OsStr, bootstrap: &str) -> OsString {
     parts.collect::<Vec<_>>().join(&variable).into()
 }
 
-/// The end of a process's standard output and error.
-#[derive(Debug)]
-struct Capture {
-    tail: Arc<Mutex<VecDeque<u8>>>,
-    /// Disconnects at the end of the output.
-    ended: Receiver<()>,
-}
-
-impl Capture {
-    fn start(mut pipe: PipeReader) -> Result<Self> {
-        let (tail, (sender, ended)) = (Arc::new(Mutex::new(VecDeque::new())), mpsc::channel());
-        let shared = Arc::clone(&tail);
-        thread::Builder::new().name("command-output".into()).spawn(move || {
-            let (_sender, mut buffer) = (sender, [0; 8192]);
-            while let Ok(length @ 1..) = pipe.read(&mut buffer) {
-                let mut tail = shared.lock().unwrap_or_else(PoisonError::into_inner);
-                tail.extend(&buffer[..length]);
-                let excess = tail.len().saturating_sub(MAX_OUTPUT_BYTES);
-                tail.drain(..excess);
-            }
-        })?;
-        Ok(Self { tail, ended })
-    }
-}
-
 /// A started program. Dropping it kills its whole process group.
 #[derive(Debug)]
 pub(crate) struct Process {
@@ -257,7 +245,8 @@ pub(crate) struct Process {
     guard: Option<ExitGuard>,
     /// The id of the group, until then.
     pub(crate) group: Option<Arc<u32>>,
-    capture: Option<Capture>,
+    output: Output,
+    captures_output: bool,
 }
 
 impl Process {
@@ -269,9 +258,15 @@ impl Process {
     /// Kills the group, and waits for the program to exit.
     pub(crate) fn kill(&mut self) -> std::io::Result<ExitStatus> {
         self.signal(Signal::KILL);
-        (self.guard, self.group) = (None, None);
+        let was_running = self.guard.take().is_some();
+        self.group = None;
         // The program itself may have left the group.
-        self.child.kill().and_then(|()| self.child.wait())
+        let status = self.child.kill().and_then(|()| self.child.wait());
+        if was_running && !self.captures_output {
+            // Its last lines belong before the transcript's line about its end.
+            self.output.wait_for_end();
+        }
+        status
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
@@ -283,10 +278,10 @@ impl Process {
 
     /// The captured output of a program that has exited.
     pub(crate) fn output(&self) -> String {
-        let Some(Capture { tail, ended }) = &self.capture else { return String::new() };
-        let _ = ended.recv_timeout(END_OF_OUTPUT_TIMEOUT);
-        let mut tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
-        String::from_utf8_lossy(tail.make_contiguous()).into_owned()
+        if self.captures_output {
+            self.output.wait_for_end();
+        }
+        self.output.text()
     }
 
     /// The CPU milliseconds that the threads of the program and its descendants have used, if one of
@@ -334,6 +329,7 @@ pub(crate) fn describe(status: ExitStatus) -> String {
 
 #[cfg(test)]
 mod tests {
+    use super::super::output::MAX_OUTPUT_BYTES;
     use super::*;
 
     #[test]
@@ -347,12 +343,19 @@ mod tests {
         let command = UserCommand::new(&["sh".into()], Duration::ZERO)?;
         let script = "head -c 100000 /dev/zero; echo $KAFKA_BOOTSTRAP_SERVERS >&2";
         let command = command.with_bootstrap("h:1".into());
-        let mut process = command.spawn(&shell(script), &[], true)?;
+        let mut process = command.spawn(&shell(script), &[], &Arc::default(), true)?;
         process.child.wait()?;
-        let _ = process.capture.as_ref().context("the output is captured")?.ended.recv();
+        let _ = process.output.ended.recv();
         let output = process.output();
         assert_eq!(output.len(), MAX_OUTPUT_BYTES);
         assert!(output.ends_with("\0h:1\n"));
         Ok(())
+    }
+
+    #[test]
+    fn a_command_that_is_no_executable_is_named_without_its_secret() {
+        let words = ["PGPASSWORD=hunter2".into(), "app".into()];
+        let error = UserCommand::new(&words, Duration::ZERO).unwrap_err().to_string();
+        assert!(error.starts_with(r#"cannot run "PGPASSWORD=[hidden]": "#), "{error}");
     }
 }

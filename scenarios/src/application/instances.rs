@@ -11,6 +11,7 @@ use testkit::model::journal::{Journal, ProgramChange, Sender};
 use super::command::{POLL_INTERVAL, Process};
 use super::launcher::Launcher;
 use super::lifetime::{Fate, Lifetime};
+use super::secrets::Secrets;
 use super::sockets::{Holder, holders};
 use crate::file::{MAIN_INSTANCE, UserCommand, printable, quoted};
 use crate::internal::CONTAINER_HELP;
@@ -47,7 +48,7 @@ pub struct Instance {
     pub was_stopped: bool,
     /// Whether a crash or a freeze was refused, because a signal would not reach its client.
     pub is_detached: bool,
-    /// The end of its standard output and error, if they were captured.
+    /// The end of its standard output and error, if they were captured. Secrets are masked.
     pub output: String,
 }
 
@@ -193,10 +194,11 @@ pub(crate) struct Instances {
 impl Instances {
     pub(crate) fn new(
         command: UserCommand,
+        secrets: Secrets,
         captures_output: bool,
         journal: Option<Journal>,
     ) -> Result<Self> {
-        let launcher = Launcher::new(command, journal.as_ref())?;
+        let launcher = Launcher::new(command, secrets, journal.as_ref())?;
         Ok(Self {
             all: Vec::new(),
             launcher,

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,11 +16,13 @@ use testkit::model::internal::identify_senders;
 use testkit::model::journal::{Journal, Sender};
 
 use super::command::{POLL_INTERVAL, Process, UserCommand, shell};
+use super::secrets::Secrets;
 use super::senders::Senders;
 
 #[derive(Debug)]
 pub(crate) struct Launcher {
     pub(super) command: UserCommand,
+    secrets: Arc<Secrets>,
     senders: Arc<Mutex<Senders>>,
     directory: TempDir,
 }
@@ -29,11 +32,19 @@ fn lock(senders: &Mutex<Senders>) -> MutexGuard<'_, Senders> {
 }
 
 impl Launcher {
-    pub(super) fn new(command: UserCommand, journal: Option<&Journal>) -> Result<Self> {
-        let directory = TempDir::with_prefix("highwater-run-");
+    pub(super) fn new(
+        command: UserCommand,
+        secrets: Secrets,
+        journal: Option<&Journal>,
+    ) -> Result<Self> {
+        // It gets the records of every topic, and whatever the program stores.
+        let private = Permissions::from_mode(0o700);
+        let directory =
+            tempfile::Builder::new().prefix("highwater-run-").permissions(private).tempdir();
         let directory = directory.context("cannot create the command's temporary directory")?;
         let senders = Arc::new(Mutex::new(Senders::new(&command)));
-        let launcher = Self { command, senders: Arc::clone(&senders), directory };
+        let launcher =
+            Self { command, secrets: Arc::new(secrets), senders: Arc::clone(&senders), directory };
         ["run", "output"].into_iter().try_for_each(|name| fs::create_dir(launcher.path(name)))?;
         fs::write(launcher.acked_file(), "")?;
         if let Some(journal) = journal {
@@ -86,7 +97,7 @@ impl Launcher {
         let paths = Vec::from_iter(paths.iter().map(|(name, path)| (*name, path.as_path())));
         // The lock keeps its first connection from being identified before it is listed.
         let mut senders = lock(&self.senders);
-        let process = self.command.spawn(words, &paths, captures)?;
+        let process = self.command.spawn(words, &paths, &self.secrets, captures)?;
         senders
             .groups
             .extend(process.group.as_ref().map(|id| (Arc::downgrade(id), sender.clone())));

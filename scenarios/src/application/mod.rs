@@ -3,6 +3,8 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `command` | describes the services, and starts one process |
+//! | `output` | captures or forwards what a process prints |
+//! | `secrets` | finds the secrets that the commands are given, and masks them |
 //! | `launcher` | starts a run's processes in its directories |
 //! | `senders` | decides which command a connection belongs to |
 //! | `sockets` | finds the process behind a connection |
@@ -18,6 +20,8 @@ pub(crate) mod command;
 pub(crate) mod instances;
 mod launcher;
 pub(crate) mod lifetime;
+mod output;
+pub(crate) mod secrets;
 mod senders;
 mod sockets;
 mod steps;

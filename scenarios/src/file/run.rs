@@ -14,8 +14,9 @@ use super::mistake::printable;
 use super::report::{Finished, ProgramRun, Report};
 use super::session::{RunState, Session};
 use super::{ScenarioFile, Step, StepAction, UserCommand};
-use crate::application::command::describe;
+use crate::application::command::{describe, shell};
 use crate::application::instances::Instances;
+use crate::application::secrets::Secrets;
 use crate::application::supervision::all_entries;
 use crate::runner::{Heading, Runner, Transcript};
 
@@ -33,6 +34,9 @@ pub struct RunOptions<'a> {
     pub reset: Option<String>,
     /// Whether the program's output goes to the [`Report`] instead of this process's own.
     pub captures_output: bool,
+    /// What is masked in the commands' output, besides the secrets in their environment and arguments.
+    #[doc(hidden)]
+    pub further_secrets: Secrets,
     pub(super) data: Option<Arc<Data>>,
     pub(super) is_search: bool,
     pub(super) deadline: Option<Instant>,
@@ -41,6 +45,18 @@ pub struct RunOptions<'a> {
 }
 
 impl RunOptions<'_> {
+    /// All that is masked in the commands' output.
+    #[doc(hidden)]
+    pub fn secrets(&self) -> Secrets {
+        let mut secrets = self.further_secrets.clone();
+        secrets.add_environment();
+        let helpers = self.check.iter().chain(&self.reset).map(|script| shell(script));
+        for words in self.command.iter().flat_map(UserCommand::command_lines).chain(helpers) {
+            secrets.add_command(&words);
+        }
+        secrets
+    }
+
     pub(crate) fn check_interruption(&self) -> Result<()> {
         let is_set = |flag: &AtomicBool| flag.load(Ordering::SeqCst);
         ensure!(!self.interrupted.is_some_and(is_set), "interrupted");
@@ -210,7 +226,8 @@ impl ScenarioFile {
             Err(error) if self.steps_on(kind).any(Step::expects_output) => return Err(error),
             journal => journal.ok(),
         };
-        let instances = Instances::new(command, options.captures_output, journal)?;
+        let instances =
+            Instances::new(command, options.secrets(), options.captures_output, journal)?;
         if let Some(script) = &options.reset {
             let (status, output) =
                 instances.launcher.run(("reset", script), &|| options.check_interruption())?;

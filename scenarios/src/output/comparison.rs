@@ -91,24 +91,28 @@ impl Comparison {
         };
         self.violations.push(Violation { kind, records: missing, detail });
     }
+
+    /// The verdict as one line; see [`Violation::describe`].
+    pub fn describe(&self, quotes_records: bool) -> String {
+        let violations = self.violations.iter();
+        let wrong = String::from_iter(violations.map(|one| one.describe(quotes_records) + "; "));
+        let part =
+            if self.is_truncated { format!("{} of more than ", self.read) } else { String::new() };
+        let standard = if self.expectation.check_only {
+            "on which only the check decides".to_owned()
+        } else if self.expectation.records.is_empty() {
+            "with no expected records to compare".to_owned()
+        } else {
+            let acked = if self.expectation.acked { " acknowledged" } else { "" };
+            format!("expected {}{acked} ({})", self.expected, self.expectation.guarantee)
+        };
+        format!("{wrong}read {part}{}, {standard}", count(self.read, "record"))
+    }
 }
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for violation in &self.violations {
-            write!(f, "{violation}; ")?;
-        }
-        let part =
-            if self.is_truncated { format!("{} of more than ", self.read) } else { String::new() };
-        write!(f, "read {part}{}", count(self.read, "record"))?;
-        if self.expectation.check_only {
-            return f.write_str(", on which only the check decides");
-        }
-        if self.expectation.records.is_empty() {
-            return f.write_str(", with no expected records to compare");
-        }
-        let acked = if self.expectation.acked { " acknowledged" } else { "" };
-        write!(f, ", expected {}{acked} ({})", self.expected, self.expectation.guarantee)
+        f.write_str(&self.describe(true))
     }
 }
 

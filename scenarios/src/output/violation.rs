@@ -75,44 +75,48 @@ impl Violation {
     pub fn copies(&self) -> usize {
         self.records.iter().map(|it| it.expected.abs_diff(it.found.len())).sum()
     }
+
+    /// A phrase on what is wrong. It names records only if it `quotes_records`, and only then has the
+    /// last line of a failed command, which may name them too.
+    pub fn describe(&self, quotes_records: bool) -> String {
+        let quoted = |text: String| if quotes_records { text } else { String::new() };
+        let topics =
+            listed(self.records.iter().map(|it| &it.record.topic).collect::<BTreeSet<_>>());
+        let ids = listed(self.records.iter().map(|it| shown(&it.record.id)));
+        let (ids, records) = (quoted(format!(" ({ids})")), count(self.copies(), "record"));
+        match (self.kind, &self.records[..]) {
+            (ViolationKind::OpenTransaction, _) => {
+                format!("transaction {} left open", printable(&self.detail))
+            }
+            (ViolationKind::Lost, _) => format!("{records} lost from {topics}{ids}"),
+            (ViolationKind::Duplicated, _) => {
+                format!("{} in {topics}{ids}", count(self.copies(), "duplicate"))
+            }
+            (ViolationKind::Reordered, [late, early, ..]) => {
+                let keys = count(self.records.len() / 2, "key");
+                let (early, late) = (shown(&early.record.id), shown(&late.record.id));
+                let example = quoted(format!(" ({early} before {late})"));
+                format!("{keys} reordered in {topics}{example}")
+            }
+            (ViolationKind::Reordered, _) => "records reordered".to_owned(),
+            (ViolationKind::Unexpected, _) => {
+                format!("{} in {topics}{ids}", count(self.copies(), "unexpected record"))
+            }
+            (ViolationKind::Behavior, _) => printable(&self.detail),
+            (ViolationKind::NoProgress, []) => "no progress, and the check failed".to_owned(),
+            (ViolationKind::NoProgress, _) => {
+                format!("no progress, with {records} missing from {topics}{ids}")
+            }
+            (kind @ (ViolationKind::CheckFailed | ViolationKind::WorkloadFailed), _) => {
+                let command = if kind == ViolationKind::CheckFailed { "check" } else { "workload" };
+                format!("the {command} failed{}", quoted(last_line(&self.detail)))
+            }
+        }
+    }
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let topics =
-            listed(self.records.iter().map(|it| &it.record.topic).collect::<BTreeSet<_>>());
-        let ids = listed(self.records.iter().map(|it| shown(&it.record.id)));
-        let records = count(self.copies(), "record");
-        match (self.kind, &self.records[..]) {
-            (ViolationKind::OpenTransaction, _) => {
-                write!(f, "transaction {} left open", printable(&self.detail))
-            }
-            (ViolationKind::Lost, _) => write!(f, "{records} lost from {topics} ({ids})"),
-            (ViolationKind::Duplicated, _) => {
-                write!(f, "{} in {topics} ({ids})", count(self.copies(), "duplicate"))
-            }
-            (ViolationKind::Reordered, [late, early, ..]) => {
-                let keys = count(self.records.len() / 2, "key");
-                write!(
-                    f,
-                    "{keys} reordered in {topics} ({} before {})",
-                    shown(&early.record.id),
-                    shown(&late.record.id)
-                )
-            }
-            (ViolationKind::Reordered, _) => f.write_str("records reordered"),
-            (ViolationKind::Unexpected, _) => {
-                write!(f, "{} in {topics} ({ids})", count(self.copies(), "unexpected record"))
-            }
-            (ViolationKind::Behavior, _) => f.write_str(&printable(&self.detail)),
-            (ViolationKind::NoProgress, []) => f.write_str("no progress, and the check failed"),
-            (ViolationKind::NoProgress, _) => {
-                write!(f, "no progress, with {records} missing from {topics} ({ids})")
-            }
-            (kind @ (ViolationKind::CheckFailed | ViolationKind::WorkloadFailed), _) => {
-                let command = if kind == ViolationKind::CheckFailed { "check" } else { "workload" };
-                write!(f, "the {command} failed{}", last_line(&self.detail))
-            }
-        }
+        f.write_str(&self.describe(true))
     }
 }

@@ -3,10 +3,23 @@
 use std::fmt;
 
 use super::{Applied, CoordinatorKind, Delivery, Entry, Event, Partition, ProgramChange, Request};
-use crate::text::quote;
+use crate::text::{count, quote};
 
 /// Further partitions, topics or records of a request are only counted.
 const MAX_LISTED: usize = 4;
+
+impl Entry {
+    /// A copy that only counts the records of a request, for those who must not see them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_records(&self) -> Self {
+        let mut entry = self.clone();
+        if let Event::Request(request) = &mut entry.event {
+            request.partitions.iter_mut().for_each(|partition| partition.records.clear());
+        }
+        entry
+    }
+}
 
 impl fmt::Display for Entry {
     /// The client, the broker and the event, without the time.
@@ -125,7 +138,11 @@ fn partition(request: &Request, partition: &Partition) -> String {
     if partition.record_count > 0 {
         let values = partition.records.iter().map(|it| it.value.as_ref());
         let values = values.map(|value| value.map_or("null".to_owned(), ToString::to_string));
-        text += &format!(" [{}]", listed(values, partition.record_count));
+        let values = match partition.records[..] {
+            [] => count(partition.record_count, "record"),
+            _ => listed(values, partition.record_count),
+        };
+        text += &format!(" [{values}]");
     }
     text += &share_ranges(partition);
     match (partition.offset, partition.end_offset) {
