@@ -2,7 +2,7 @@
 //! encoding of batches (one per log entry) and snapshots.
 
 use prost::Message;
-use protocol::types::{NodeId, Uuid};
+use protocol::types::{LeaderEpoch, NodeId, Offset, Uuid};
 
 use crate::voters::VoterSet;
 
@@ -43,6 +43,18 @@ pub(crate) fn changes_voters(entry: &[u8]) -> bool {
 pub(crate) fn voters_of_snapshot(snapshot: &[u8]) -> Result<VoterSet, RecordDecodeError> {
     let voters = SnapshotVoters::decode(snapshot)?.voters;
     Ok(voters.as_ref().map(VoterSet::from_record).unwrap_or_default())
+}
+
+impl From<replication::Deletions> for Deletions {
+    fn from(deletions: replication::Deletions) -> Self {
+        Self { below: deletions.below.get(), since_epoch: deletions.since.get() }
+    }
+}
+
+impl From<Deletions> for replication::Deletions {
+    fn from(record: Deletions) -> Self {
+        Self { below: Offset(record.below), since: LeaderEpoch(record.since_epoch) }
+    }
 }
 
 impl std::fmt::Debug for Config {

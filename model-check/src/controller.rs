@@ -7,7 +7,7 @@ use broker::core::metadata_cache::{MetadataCache, registration};
 use controller::internal::{
     INITIAL_ELR_KEY, Timeout, fire, hash_state, must_report_log, must_report_missing,
 };
-use controller::log_reports::{LogReport, LogReports, PartitionKey};
+use controller::log_reports::{LogReport, LogReports, PartitionKey, intact_incarnations_field};
 use controller::state::{ControllerConfig, ControllerState, RequestContext};
 use controller::{ConfigResource, MetadataRecord, PartitionImage};
 use protocol::messages::assign_replicas_to_dirs_request as assign;
@@ -67,19 +67,23 @@ impl Describe for Controller {
             isr,
             eligible_leader_replicas,
             last_known_elr,
+            is_last_leader_intact,
             adding_replicas,
             removing_replicas,
             leader,
             leader_epoch,
             partition_epoch,
             leader_recovery_state,
+            deletions,
         } = partition;
+        shape.optional(deletions.as_ref());
         shape.value((replicas, adding_replicas, removing_replicas, min_isr));
         shape.value((
             leader,
             isr,
             eligible_leader_replicas,
             last_known_elr,
+            is_last_leader_intact,
             leader_recovery_state.code(),
         ));
         shape.leader_epoch(*leader_epoch);
@@ -162,6 +166,7 @@ impl Controller {
             // A follower uses nothing about the other brokers, and its metadata is never stale.
             (partition.isr, partition.partition_epoch) = (Vec::new(), PartitionEpoch(i32::MAX));
             partition.leader_recovery_state = Default::default();
+            partition.deletions = None;
             partition.replicas.retain(|replica| *replica == id);
             return Metadata {
                 partition,
@@ -260,7 +265,9 @@ impl Controller {
         let is_new = shutdown == Shutdown::Wipe;
         let directory = if is_new { uuid(2, id, incarnation) } else { self.directory(id) };
         self.brokers[id.get() as usize - 1] = (incarnation, directory);
+        let killed = (shutdown == Shutdown::Crash).then(|| uuid(1, id, incarnation - 1));
         let request = BrokerRegistrationRequest {
+            unknown_tagged_fields: Vec::from_iter(intact_incarnations_field(killed.as_slice())),
             broker_id: id.get(),
             cluster_id: CLUSTER_ID.to_owned(),
             incarnation_id: uuid(1, id, incarnation),

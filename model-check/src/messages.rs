@@ -3,7 +3,7 @@
 use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset};
 use replication::isr::{ConfirmedPartition, ProposedMember};
 use replication::{
-    AlterPartitionResponse, BrokerStatus, EpochEntry, IsrProposal, PartitionRegistration,
+    AlterPartitionResponse, BrokerStatus, Deletions, EpochEntry, IsrProposal, PartitionRegistration,
 };
 
 use crate::shape::{Describe, ShapeBuilder};
@@ -90,7 +90,9 @@ impl Describe for Metadata {
             adding_replicas: _, // Only a metric uses them.
             isr,
             leader_recovery_state,
+            deletions,
         } = partition;
+        shape.optional(deletions.as_ref());
         shape.value((leader, replicas, isr, leader_recovery_state.wire()));
         shape.value((min_isr, skips_epoch, must_report_log));
         shape.leader_epoch(*leader_epoch);
@@ -98,6 +100,14 @@ impl Describe for Metadata {
         if !brokers.is_empty() {
             shape.partition_epoch(*partition_epoch);
         }
+    }
+}
+
+impl Describe for Deletions {
+    fn describe(&self, shape: &mut ShapeBuilder) {
+        // The partition is new, so its deletions have always been recorded.
+        let Self { below, since: _ } = self;
+        shape.value(below);
     }
 }
 
@@ -136,8 +146,9 @@ impl Describe for Request {
 
 impl Describe for IsrProposal {
     fn describe(&self, shape: &mut ShapeBuilder) {
-        let Self { leader_epoch, partition_epoch, new_isr, leader_recovery_state } = self;
-        shape.value((new_isr.len(), leader_recovery_state.wire()));
+        let Self { leader_epoch, partition_epoch, new_isr, leader_recovery_state, delete_below } =
+            self;
+        shape.value((new_isr.len(), leader_recovery_state.wire(), delete_below));
         shape.leader_epoch(*leader_epoch);
         shape.partition_epoch(*partition_epoch);
         // The log end offsets are not sent.

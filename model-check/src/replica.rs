@@ -9,6 +9,7 @@ use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicPartition};
 use replication::internal::{
     apply_metadata, expire_follower, forget_partition_epoch, reconsider_high_watermark, set_rules,
 };
+use replication::trace::Why;
 use replication::{
     AckStatus, AlterPartitionResponse, BrokerMetadata, BrokerStatus, Effects, FetchIsolation,
     FetchReader, FollowerFetch, IsrProposal, PartitionError, PartitionSettings, PartitionState,
@@ -168,7 +169,8 @@ impl Replica {
             }
             Input::DeleteRecords => {
                 if let Ok(target) = self.state.delete_records_target(Offset::NONE, &facts) {
-                    self.change_log(model, Operation::RaiseStart(target));
+                    let effects = self.state.delete_records(target, &facts, &self.brokers);
+                    self.apply_effects(model, effects);
                 }
             }
             Input::Retention => self.change_log(model, Operation::Retain(self.high_watermark())),
@@ -225,11 +227,18 @@ impl Replica {
     }
 
     fn on_metadata(&mut self, model: &Model, metadata: &Metadata) {
-        let (facts, now, id) = (self.log.facts(), NOW.monotonic, self.state.node());
+        let (now, id) = (NOW.monotonic, self.state.node());
         if !metadata.partition.replicas.contains(&id) {
             return self.remove(model);
         }
         self.has_log = true;
+        if let Some(start) = self.state.prepare_log_restart(&metadata.partition, &self.log.facts())
+        {
+            self.change_log(model, Operation::Reset(start));
+            let effects = self.state.on_truncated(&self.log.facts(), Why::BelowLeaderLogStart);
+            self.apply_effects(model, effects);
+        }
+        let facts = self.log.facts();
         let settings = PartitionSettings {
             min_insync_replicas: metadata.min_isr.into(),
             ..Default::default()

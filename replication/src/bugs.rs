@@ -132,6 +132,8 @@ pub enum HistoricalBug {
     HighWatermarkWaitsForAppend,
     /// Keeps no manifest, and neither detects nor repairs damage, as Kafka 4.4.0 does (D01 to D03).
     DamageNotRepaired,
+    /// Keeps a DeleteRecords only on the live replicas, as Kafka 4.4.0 does (I02).
+    DeletionNotCommitted,
 }
 
 /// The name, origin and effect of a bug.
@@ -206,6 +208,7 @@ impl HistoricalBug {
         HistoricalBug::StrayLogNotRestored,
         HistoricalBug::HighWatermarkWaitsForAppend,
         HistoricalBug::DamageNotRepaired,
+        HistoricalBug::DeletionNotCommitted,
     ];
 
     /// Finds a bug by its current or released name.
@@ -496,6 +499,11 @@ impl HistoricalBug {
                 "damage-not-repaired",
                 "Kafka 4.4.0, D03",
                 "a replica trusts its files, and keeps its role although they are damaged",
+            ),
+            HistoricalBug::DeletionNotCommitted => description(
+                "deletion-not-committed",
+                "Kafka 4.4.0, I02",
+                "a replica that has missed a DeleteRecords serves those records when it leads",
             ),
         }
     }

@@ -2,7 +2,9 @@
 
 use crate::fetch_session::{FetchContext, FetchSessionCache, PartitionResult, SessionReply};
 
-pub use crate::alter_partition::{alter_partition_entry, alter_partition_result};
+pub use crate::alter_partition::{
+    alter_partition_entry, alter_partition_result, proposed_deletion,
+};
 pub use crate::follower_report::{FollowerReport, LocalLogStart};
 pub use crate::log_copy::{
     CompactionReport, CopyProgress, CopySource, Reusable, must_report_at_removal_offset,

@@ -68,6 +68,8 @@ pub struct IsrProposal {
     pub new_isr: Vec<ProposedMember>,
     /// Always recovered: a leader that can change its ISR has finished its recovery.
     pub leader_recovery_state: LeaderRecoveryState,
+    /// If set, the proposal only deletes the records below this offset, and keeps the ISR (I02).
+    pub delete_below: Option<Offset>,
 }
 
 impl IsrProposal {
@@ -158,6 +160,13 @@ pub enum IsrState {
         /// The proposal sent to the controller.
         proposal: IsrProposal,
     },
+    /// A deletion of records is in flight. It changes the partition epoch, so no ISR change can be.
+    PendingDeletion {
+        /// The ISR that the controller confirmed.
+        committed: BTreeSet<NodeId>,
+        /// The proposal sent to the controller.
+        proposal: IsrProposal,
+    },
 }
 
 impl IsrState {
@@ -171,7 +180,8 @@ impl IsrState {
         match self {
             IsrState::Committed { isr } => isr,
             IsrState::PendingExpand { committed, .. }
-            | IsrState::PendingShrink { committed, .. } => committed,
+            | IsrState::PendingShrink { committed, .. }
+            | IsrState::PendingDeletion { committed, .. } => committed,
         }
     }
 
@@ -209,9 +219,9 @@ impl IsrState {
     pub fn in_flight(&self) -> Option<&IsrProposal> {
         match self {
             IsrState::Committed { .. } => None,
-            IsrState::PendingExpand { proposal, .. } | IsrState::PendingShrink { proposal, .. } => {
-                Some(proposal)
-            }
+            IsrState::PendingExpand { proposal, .. }
+            | IsrState::PendingShrink { proposal, .. }
+            | IsrState::PendingDeletion { proposal, .. } => Some(proposal),
         }
     }
 
@@ -279,6 +289,7 @@ mod tests {
                 })
                 .collect(),
             leader_recovery_state: LeaderRecoveryState::Recovered,
+            delete_below: None,
         }
     }
 

@@ -42,6 +42,7 @@
 //!     adding_replicas: Vec::new(),
 //!     isr: vec![leader, follower],
 //!     leader_recovery_state: LeaderRecoveryState::Recovered,
+//!     deletions: None,
 //! };
 //! let (_role, effects) = state.become_leader(&registration, &log(0), &AllAlive, now);
 //! assert!(effects.assign_epoch.is_some());
@@ -128,6 +129,11 @@
 //! for the maximal ISR (H03). Send it to the controller, and pass both the proposal and the
 //! response to `on_alter_partition_response`. Report a lost response as `REQUEST_TIMED_OUT`.
 //!
+//! ## Deleting records
+//!
+//! `delete_records` returns such a proposal too, and the leader's log start offset moves when the
+//! metadata has it. Call `prepare_log_restart` before each metadata update (I02).
+//!
 //! # Panics
 //!
 //! Safety invariants are asserted in release builds too, so a node stops rather than acknowledge
@@ -174,8 +180,8 @@ pub use isr::{
 };
 pub use log_offset::LogOffsetMetadata;
 pub use partition::{
-    AckStatus, BrokerMetadata, BrokerStatus, Effects, FetchIsolation, FetchReader, LogFacts,
-    PartitionRegistration, PartitionSettings, PartitionState, RoleChange, Wake,
+    AckStatus, BrokerMetadata, BrokerStatus, Deletions, Effects, FetchIsolation, FetchReader,
+    LogFacts, PartitionRegistration, PartitionSettings, PartitionState, RoleChange, Wake,
 };
 pub use replica_state::{FollowerFetch, ReplicaState};
 pub use rules::Rules;

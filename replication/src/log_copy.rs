@@ -312,6 +312,7 @@ mod tests {
             adding_replicas: Vec::new(),
             isr: vec![NodeId(1)],
             leader_recovery_state: LeaderRecoveryState::Recovering,
+            deletions: None,
         };
         let partition = protocol::TopicPartition::new("t", 0);
         let mut state = PartitionState::new(NodeId(1), partition, Default::default(), &log, None);

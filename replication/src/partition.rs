@@ -4,9 +4,11 @@
 //! partition lock and apply the returned [`Effects`]; the crate docs give the required order.
 //! Metadata that would lower the leader epoch or partition epoch is ignored (INV-I10).
 //!
-//! The submodules cover the leader role, the follower role, ISR changes and request validation.
+//! The submodules cover the leader role, the follower role, ISR changes, record deletion and request
+//! validation.
 
 mod admission;
+mod deletion;
 mod effects;
 pub(crate) mod follower;
 mod inspection;
@@ -21,6 +23,7 @@ use std::time::Duration;
 use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicPartition};
 
 pub use admission::{AckStatus, FetchIsolation, FetchReader};
+pub use deletion::Deletions;
 pub use effects::{Effects, HighWatermarkMove, Wake};
 
 #[doc(hidden)]
@@ -98,6 +101,8 @@ pub struct PartitionRegistration {
     pub isr: Vec<NodeId>,
     /// Whether the leader was elected uncleanly and has not recovered.
     pub leader_recovery_state: LeaderRecoveryState,
+    /// The committed deletions; `None` if the controller does not record them (I02).
+    pub deletions: Option<Deletions>,
 }
 
 /// The effect of a metadata update on this node's role.
@@ -140,6 +145,8 @@ struct LeaderState {
     leading_since: LeaderEpoch,
     isr: IsrState,
     followers: BTreeMap<NodeId, ReplicaState>,
+    /// The highest offset that this leader is to delete below, until the controller has it (I02).
+    pending_deletion: Option<Offset>,
 }
 
 /// The replication state of one partition on one node.
@@ -156,6 +163,9 @@ pub struct PartitionState {
     replicas: Vec<NodeId>,
     adding_replicas: Vec<NodeId>,
     high_watermark: LogOffsetMetadata,
+    deletions: Option<Deletions>,
+    /// Whether the log is damaged, so that its start offset is no evidence of a deletion (D03).
+    is_log_start_doubted: bool,
 }
 
 impl PartitionState {
@@ -181,11 +191,16 @@ impl PartitionState {
             replicas: Vec::new(),
             adding_replicas: Vec::new(),
             high_watermark: LogOffsetMetadata::message_only(high_watermark),
+            deletions: None,
+            is_log_start_doubted: false,
         }
     }
 
     /// Applies a metadata update unless it is stale (INV-I10). A new leader's effects include its
     /// epoch cache entry; a new follower's effects wake all delayed operations.
+    ///
+    /// # Panics
+    /// If the log needs the restart that [`Self::prepare_log_restart`] asks for.
     pub fn on_metadata_change(
         &mut self,
         registration: &PartitionRegistration,
@@ -193,9 +208,7 @@ impl PartitionState {
         brokers: &dyn BrokerMetadata,
         now: Instant,
     ) -> (RoleChange, Effects) {
-        if registration.partition_epoch < self.partition_epoch
-            || registration.leader_epoch < self.leader_epoch
-        {
+        if self.is_stale(registration) {
             return (RoleChange::Stale, Effects::default());
         }
         if matches!(self.role, Role::Offline) {
@@ -206,11 +219,21 @@ impl PartitionState {
             let (_, effects) = self.become_follower(registration);
             return (RoleChange::NotReplica, effects);
         }
-        if registration.leader == self.node {
-            self.become_leader(registration, log, brokers, now)
-        } else {
-            self.become_follower(registration)
+        if registration.leader != self.node {
+            return self.become_follower(registration);
         }
+        let deleted = self.apply_deletions(registration, log);
+        let log = &LogFacts { log_start: deleted.raise_log_start.unwrap_or(log.log_start), ..*log };
+        let (role, effects) = self.become_leader(registration, log, brokers, now);
+        if let RoleChange::Leader { newly: true, .. } = role {
+            self.adopt_own_deletion(log);
+        }
+        (role, deleted.then(effects).then(self.propose_deletion(log, brokers)))
+    }
+
+    fn is_stale(&self, registration: &PartitionRegistration) -> bool {
+        registration.partition_epoch < self.partition_epoch
+            || registration.leader_epoch < self.leader_epoch
     }
 
     /// Handles a log directory failure (C08). All later requests fail with `KAFKA_STORAGE_ERROR`.
@@ -238,6 +261,7 @@ impl PartitionState {
         self.partition_epoch = registration.partition_epoch;
         self.replicas.clone_from(&registration.replicas);
         self.adding_replicas.clone_from(&registration.adding_replicas);
+        self.deletions = self.deletions_in(registration);
     }
 
     /// This node.

@@ -42,6 +42,7 @@ pub const DIFFERENCES: &[(HistoricalBug, &str)] = &[
     (ShareStartOffsetNotStored, "stores the start offset before the first delivery"),
     (ShareStateSurvivesTruncation, "discards the state above the truncation point"),
     (DamageNotRepaired, "checks them against a manifest, and copies a damaged log again"),
+    (DeletionNotCommitted, "commits the offset to the metadata, which every leader applies"),
 ];
 
 /// The rules that a cluster follows: Highwater's, Kafka's, or Highwater's with some of Kafka's.

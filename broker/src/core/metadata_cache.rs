@@ -78,5 +78,6 @@ pub fn registration(image: &PartitionImage) -> PartitionRegistration {
             controller::LeaderRecoveryState::Recovered => LeaderRecoveryState::Recovered,
             controller::LeaderRecoveryState::Recovering => LeaderRecoveryState::Recovering,
         },
+        deletions: image.deletions,
     }
 }

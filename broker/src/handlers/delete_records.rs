@@ -95,6 +95,7 @@ mod tests {
             ..DeleteRecordsRequest::default()
         };
         let inbox = broker.send(2, request);
+        broker.commit_deletions(&broker.core.replicas);
         let now = broker.core.host.clock.now();
         broker.core.replicas.on_flush_tick();
         broker.core.replicas.expire(now);

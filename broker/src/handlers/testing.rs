@@ -10,16 +10,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use controller::records::{Config, Endpoint, Partition, PartitionChange, RegisterBroker, Topic};
+use controller::records::{
+    Config, Deletions, Endpoint, Partition, PartitionChange, RegisterBroker, Topic,
+};
 use controller::{ClusterImage, ImageDelta, MetadataRecord};
 use parking_lot::Mutex;
-use protocol::messages::ProduceRequest;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use protocol::messages::{AlterPartitionResponse, ProduceRequest, alter_partition_request};
 use protocol::records::{BatchBuilder, ProducerStamp};
 use protocol::{
     BrokerEpoch, LeaderEpoch, NodeId, Offset, Records, Request, RequestBody, ResponseBody,
     TopicIdPartition, TopicPartition, Uuid,
 };
+use replication::internal::proposed_deletion;
 use replication::time::{Instant, Now};
 use replication::trace::NoTrace;
 use security::Principal;
@@ -378,9 +381,33 @@ impl TestBroker {
     pub(crate) fn call<R: Request>(&self, version: i16, request: R) -> R::Response {
         let inbox = self.send(version, request);
         if R::KEY == protocol::ApiKey::DeleteRecords {
+            self.commit_deletions(&self.core.replicas);
             self.core.replicas.on_flush_tick();
         }
         response_of::<R>(&inbox, version)
+    }
+
+    /// Has `replicas` send its proposals, and commits the deletions of records among them.
+    pub(crate) fn commit_deletions(&self, replicas: &Arc<ReplicaManager>) {
+        replicas.send_proposals(self.clock.now());
+        for call in self.calls() {
+            let RequestBody::AlterPartition(request) = &call.request else {
+                self.controller.0.lock().push(call);
+                continue;
+            };
+            for topic in &request.topics {
+                for entry in &topic.partitions {
+                    let (topic_id, partition) =
+                        (Some(topic.topic_id.into()), entry.partition_index);
+                    let deletions = deletions_in(entry);
+                    assert!(deletions.is_some(), "an ISR change is pending too");
+                    let change =
+                        PartitionChange { topic_id, partition, deletions, ..Default::default() };
+                    self.apply(&[change.into()]);
+                }
+            }
+            call.respond(AlterPartitionResponse::default());
+        }
     }
 
     /// Drains the recorded controller requests.
@@ -399,6 +426,11 @@ impl TestBroker {
         assert_eq!(calls.len(), 1, "controller request count");
         calls.remove(0)
     }
+}
+
+/// The deletions that a controller would record for an entry of AlterPartition.
+pub(crate) fn deletions_in(entry: &alter_partition_request::PartitionData) -> Option<Deletions> {
+    proposed_deletion(entry).map(|below| Deletions { below: below.get(), since_epoch: 0 })
 }
 
 /// Takes the response and checks that it encodes in `version`.
@@ -544,5 +576,6 @@ fn lifecycle_config() -> LifecycleConfig {
         heartbeat_interval: Duration::from_secs(2),
         session_timeout: Duration::from_secs(9),
         previous_broker_epoch: BrokerEpoch::NONE,
+        intact_incarnations: Vec::new(),
     }
 }

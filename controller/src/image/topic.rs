@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::types::{LeaderEpoch, NodeId, PartitionEpoch, TopicId, Uuid};
+use protocol::types::{LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicId, Uuid};
+use replication::Deletions;
 
 use super::directory_id;
 use crate::records::{self, Partition, PartitionChange, typed_nodes};
@@ -54,6 +55,9 @@ pub struct PartitionImage {
     /// The last leader of a partition whose ISR is empty; empty otherwise (C06). If that replica
     /// lost its log, the other replicas instead (C09).
     pub last_known_elr: Vec<NodeId>,
+    /// Whether `last_known_elr` is the last leader, and each of its registrations since has shown that
+    /// it lost no write (C09).
+    pub is_last_leader_intact: bool,
     /// Replicas being added by a reassignment (C07).
     pub adding_replicas: Vec<NodeId>,
     /// Replicas being removed by a reassignment.
@@ -66,6 +70,8 @@ pub struct PartitionImage {
     pub partition_epoch: PartitionEpoch,
     /// Whether the leader is recovering from an unclean election.
     pub leader_recovery_state: LeaderRecoveryState,
+    /// The committed deletions of records; `None` until a controller records them (I02).
+    pub deletions: Option<Deletions>,
 }
 
 impl PartitionImage {
@@ -91,6 +97,28 @@ impl PartitionImage {
         sets.iter().any(|set| set.contains(&node))
     }
 
+    /// The last leader of a partition whose ISR is empty, unless it may have lost a write (C09).
+    pub fn intact_last_leader(&self) -> Option<NodeId> {
+        self.last_known_elr.first().copied().filter(|_| self.is_last_leader_intact)
+    }
+
+    /// Whether no replica can be elected without a look at the logs, but some may have records (C09).
+    pub fn needs_comparison(&self) -> bool {
+        self.isr.is_empty()
+            && self.eligible_leader_replicas.is_empty()
+            && !self.last_known_elr.is_empty()
+    }
+
+    /// If there is no leader, the replicas that are known to have every committed record.
+    pub fn awaited_complete_replicas(&self) -> Vec<NodeId> {
+        let is_complete = |id: &NodeId| {
+            self.isr.contains(id)
+                || self.eligible_leader_replicas.contains(id)
+                || self.intact_last_leader() == Some(*id)
+        };
+        self.replicas.iter().copied().filter(|id| !self.has_leader() && is_complete(id)).collect()
+    }
+
     /// Whether a reassignment is in progress.
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
@@ -104,6 +132,13 @@ impl PartitionImage {
         assigned.unwrap_or(directory_id::MIGRATING)
     }
 
+    /// The deletions to record in the next change. If there are none yet, only those of later leader
+    /// epochs are certain to be recorded.
+    pub(crate) fn next_deletions(&self) -> Deletions {
+        let since = LeaderEpoch(self.leader_epoch.get() + 1);
+        self.deletions.unwrap_or(Deletions { below: Offset::ZERO, since })
+    }
+
     pub(crate) fn from_record(record: &Partition) -> Self {
         PartitionImage {
             replicas: typed_nodes(&record.replicas),
@@ -111,12 +146,14 @@ impl PartitionImage {
             isr: typed_nodes(&record.isr),
             eligible_leader_replicas: typed_nodes(&record.eligible_leader_replicas),
             last_known_elr: typed_nodes(&record.last_known_elr),
+            is_last_leader_intact: record.is_last_leader_intact,
             adding_replicas: typed_nodes(&record.adding_replicas),
             removing_replicas: typed_nodes(&record.removing_replicas),
             leader: NodeId(record.leader),
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: PartitionEpoch(record.partition_epoch),
             leader_recovery_state: recovery_state(record.leader_recovery_state),
+            deletions: record.deletions.map(Into::into),
         }
     }
 
@@ -130,12 +167,14 @@ impl PartitionImage {
             isr: records::raw_nodes(&self.isr),
             eligible_leader_replicas: records::raw_nodes(&self.eligible_leader_replicas),
             last_known_elr: records::raw_nodes(&self.last_known_elr),
+            is_last_leader_intact: self.is_last_leader_intact,
             adding_replicas: records::raw_nodes(&self.adding_replicas),
             removing_replicas: records::raw_nodes(&self.removing_replicas),
             leader: self.leader.get(),
             leader_epoch: self.leader_epoch.get(),
             partition_epoch: self.partition_epoch.get(),
             leader_recovery_state: i32::from(self.leader_recovery_state.code()),
+            deletions: self.deletions.map(Into::into),
         }
     }
 
@@ -150,6 +189,9 @@ impl PartitionImage {
         take(&change.isr, &mut self.isr);
         take(&change.eligible_leader_replicas, &mut self.eligible_leader_replicas);
         take(&change.last_known_elr, &mut self.last_known_elr);
+        if change.last_known_elr.is_some() {
+            self.is_last_leader_intact = change.is_last_leader_intact;
+        }
         take(&change.adding_replicas, &mut self.adding_replicas);
         take(&change.removing_replicas, &mut self.removing_replicas);
         if let Some(directories) = &change.directories {
@@ -158,6 +200,9 @@ impl PartitionImage {
         if let Some(leader) = change.leader {
             self.leader = NodeId(leader);
             self.leader_epoch = LeaderEpoch(self.leader_epoch.get() + 1);
+        }
+        if change.deletions.is_some() || change.leader.is_some() {
+            self.deletions = change.deletions.map(Into::into);
         }
         if let Some(state) = change.leader_recovery_state {
             self.leader_recovery_state = recovery_state(state);

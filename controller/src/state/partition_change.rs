@@ -5,9 +5,9 @@
 //!    (ELR; C06, KIP-966).
 //! 3. The leader stays if it can. Otherwise the first active replica in the ISR leads (C04), or in
 //!    the ELR if the ISR is empty. Its log directory must be online (C08).
-//! 4. If both sets are empty, the replica that [`super::recovery`] chose is elected (C09). Failing
-//!    that, an unclean election picks any replica, where enabled (C05). Either may lose records, so
-//!    the leader becomes the only ISR member and is marked as recovering.
+//! 4. Failing that, the replica that [`super::recovery`] chose is elected (C09), or an unclean election
+//!    picks any replica, where enabled (C05). The leader then becomes the only ISR member, and is marked
+//!    as recovering.
 //! 5. Otherwise the partition has no leader.
 //!
 //! The leader epoch increases when the leader changes or replicas are removed, but not for a plain
@@ -60,7 +60,7 @@ pub(super) struct PartitionChangeBuilder<'a> {
     pub unclean_shutdown: Option<NodeId>,
     /// A replica whose log was lost or replaced. It cannot be the last known leader (C09).
     pub lost_log: Option<NodeId>,
-    /// The replica with the most complete log, to be elected if the ISR and ELR are empty (C09).
+    /// The replica with the most complete log, to be elected if no member of the ISR or ELR can be (C09).
     pub recovery_leader: Option<NodeId>,
     /// The replica that an unclean election prefers.
     pub unclean_leader: Option<NodeId>,
@@ -136,6 +136,9 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.set_assignment(image, &mut change);
         if self.target_recovery != self.partition.leader_recovery_state {
             change.leader_recovery_state = Some(i32::from(self.target_recovery.code()));
+        }
+        if change.leader.is_some() && !self.rules.has(HistoricalBug::DeletionNotCommitted) {
+            change.deletions = Some(self.partition.next_deletions().into());
         }
         (change != unchanged).then_some(change)
     }
@@ -219,8 +222,15 @@ impl<'a> PartitionChangeBuilder<'a> {
             }
             now.retain(|node| *node != lost);
         }
-        if now != *known {
+        let intact = match becomes_empty {
+            _ if self.rules.has(HistoricalBug::LastKnownLeaderTrusted) => None,
+            true => Some(self.partition.leader),
+            false => self.partition.intact_last_leader(),
+        };
+        let is_intact = intact.is_some_and(|id| now == [id] && self.lost_log != Some(id));
+        if now != *known || is_intact != self.partition.is_last_leader_intact {
             change.last_known_elr = Some(NodeList::of(&now));
+            change.is_last_leader_intact = is_intact;
         }
     }
 
@@ -281,7 +291,12 @@ impl<'a> PartitionChangeBuilder<'a> {
             [known] if is_unclean || self.trusts_last_known_leader => Some(known),
             _ => None,
         };
-        let recovered = self.recovery_leader.or(last_known).filter(|_| has_no_safe_replica);
+        // An intact last leader is as safe as the ELR, so the partition need not wait for that.
+        let is_recoverable = has_no_safe_replica || self.partition.is_last_leader_intact;
+        let recovered = self
+            .recovery_leader
+            .filter(|_| is_recoverable)
+            .or(last_known.filter(|_| has_no_safe_replica));
         let any = self.target_replicas.iter().copied().filter(|_| is_unclean);
         let mut candidates = self.unclean_leader.into_iter().chain(recovered).chain(any);
         candidates.find(|node| self.target_replicas.contains(node) && self.may_lead(image, *node))

@@ -11,6 +11,8 @@ use protocol::messages::create_topics_response::{CreatableTopicConfigs, Creatabl
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use protocol::types::{NodeId, TopicId, Uuid};
 use rand::Rng;
+use replication::Deletions;
+use replication::bugs::HistoricalBug;
 use security::acl::{Operation, ResourceType};
 
 use super::duplicates::duplicates;
@@ -340,11 +342,13 @@ impl ControllerState {
         let active = replicas.iter().copied().filter(|replica| self.image.is_active(*replica));
         let isr: Vec<NodeId> = active.collect();
         let directories = replicas.iter().map(|replica| default_directory(&self.image, *replica));
+        let records_deletions = !self.rules.has(HistoricalBug::DeletionNotCommitted);
         PartitionImage {
             leader: isr.first().copied().unwrap_or(NodeId::NONE),
             directories: directories.collect(),
             isr,
             replicas,
+            deletions: records_deletions.then_some(Deletions::NEW),
             ..Default::default()
         }
     }

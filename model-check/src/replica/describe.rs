@@ -52,7 +52,11 @@ impl Describe for LeaderParts<'_> {
             leading_since,
             isr,
             followers,
+            deletions,
+            pending_deletion,
         } = *self;
+        shape.optional(deletions.as_ref());
+        shape.value(pending_deletion);
         let PartitionSettings { min_insync_replicas, replica_lag_time_max } = settings;
         shape.value((min_insync_replicas, replica_lag_time_max, replicas, epoch_start));
         shape.partition_epoch(partition_epoch);
@@ -61,9 +65,8 @@ impl Describe for LeaderParts<'_> {
         let (confirmed, proposal) = match isr {
             IsrState::Committed { isr } => (isr, None),
             IsrState::PendingExpand { committed, joining: _, proposal }
-            | IsrState::PendingShrink { committed, leaving: _, proposal } => {
-                (committed, Some(proposal))
-            }
+            | IsrState::PendingShrink { committed, leaving: _, proposal }
+            | IsrState::PendingDeletion { committed, proposal } => (committed, Some(proposal)),
         };
         shape.value(confirmed);
         shape.optional(proposal);

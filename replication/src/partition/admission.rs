@@ -145,7 +145,8 @@ impl PartitionState {
                 }
             }
         }
-        if fetch_offset < log.log_start || fetch_offset > log_end {
+        // A follower has deleted records until it has fetched the leader's log start offset (I02).
+        if fetch_offset < log.log_start.max(self.deleted_below()) || fetch_offset > log_end {
             return Err(out_of_range);
         }
         Ok(None)

@@ -87,7 +87,7 @@ impl PartitionState {
         self.propose(pending, proposal, Why::LaggingTooLong)
     }
 
-    fn proposal(
+    pub(super) fn proposal(
         &self,
         leader: &LeaderState,
         members: &BTreeSet<NodeId>,
@@ -115,6 +115,7 @@ impl PartitionState {
             partition_epoch: self.partition_epoch,
             new_isr,
             leader_recovery_state: LeaderRecoveryState::Recovered,
+            delete_below: None,
         }
     }
 
@@ -130,7 +131,7 @@ impl PartitionState {
         Effects { propose: Some(proposal), events: vec![event], ..Effects::default() }
     }
 
-    fn set_isr(&mut self, isr: IsrState) {
+    pub(super) fn set_isr(&mut self, isr: IsrState) {
         if let Role::Leader(leader) = &mut self.role {
             leader.isr = isr;
         }
@@ -152,7 +153,8 @@ impl PartitionState {
         };
         let error = match response {
             AlterPartitionResponse::Success(confirmed) => {
-                return self.on_isr_confirmed(confirmed, log, brokers, now);
+                let effects = self.on_isr_confirmed(sent, confirmed, log, brokers, now);
+                return effects.then(self.propose_deletion(log, brokers));
             }
             AlterPartitionResponse::Error(error) => *error,
         };
@@ -172,6 +174,9 @@ impl PartitionState {
             }],
             ..Effects::default()
         };
+        if sent.delete_below.is_some() {
+            effects.events.clear();
+        }
         self.set_isr(next);
         if why == Why::ProposalRejected {
             effects = effects.then(self.maybe_increment_high_watermark(
@@ -181,11 +186,12 @@ impl PartitionState {
                 Why::ProposalRejected,
             ));
         }
-        effects
+        effects.then(self.propose_deletion(log, brokers))
     }
 
     fn on_isr_confirmed(
         &mut self,
+        sent: &IsrProposal,
         confirmed: &ConfirmedPartition,
         log: &LogFacts,
         brokers: &dyn BrokerMetadata,
@@ -211,10 +217,13 @@ impl PartitionState {
             }
         }
         self.set_isr(isr);
+        if let Some(below) = sent.delete_below {
+            self.on_deletion_committed(below);
+        }
         // A smaller ISR may complete a produce with NOT_ENOUGH_REPLICAS_AFTER_APPEND, or commit it.
         let effects = Effects {
             wake: super::Wake { produce: true, ..super::Wake::NONE },
-            events: vec![event],
+            events: if sent.delete_below.is_some() { Vec::new() } else { vec![event] },
             ..Effects::default()
         };
         if bugs::is_active(HistoricalBug::WatermarkWaitsForNextFetch) {

@@ -65,12 +65,14 @@ impl PartitionState {
         } else {
             effects.events.extend(self.isr_event(&isr, registration.partition_epoch));
         }
+        let pending_deletion = self.leader_state().and_then(|leader| leader.pending_deletion);
         self.apply_registration(registration);
         self.role = Role::Leader(LeaderState {
             epoch_start,
             leading_since: led_before.unwrap_or(registration.leader_epoch),
             isr,
             followers,
+            pending_deletion,
         });
         self.clamp_high_watermark(log);
         let moved = self.maybe_increment_high_watermark(log, brokers, now, Why::MaximalIsrHasIt);

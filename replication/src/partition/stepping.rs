@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::{LeaderEpoch, NodeId, Offset, PartitionEpoch};
 
-use super::{LeaderState, PartitionSettings, PartitionState, Role};
+use super::{Deletions, LeaderState, PartitionSettings, PartitionState, Role};
 use crate::isr::IsrState;
 use crate::replica_state::ReplicaState;
 
@@ -45,6 +45,8 @@ pub struct LeaderParts<'a> {
     pub leading_since: LeaderEpoch,
     pub isr: &'a IsrState,
     pub followers: &'a BTreeMap<NodeId, ReplicaState>,
+    pub deletions: Option<Deletions>,
+    pub pending_deletion: Option<Offset>,
 }
 
 /// Names every field, so that a new one must be passed on or left out with a reason.
@@ -61,19 +63,27 @@ pub fn state_parts(state: &PartitionState) -> StateParts<'_> {
         ref replicas,
         adding_replicas: _, // Only a metric uses them.
         high_watermark,
+        deletions,               // A follower uses them only to serve consumers.
+        is_log_start_doubted: _, // The model has no damaged logs.
     } = state;
     let leadership = match *role {
-        Role::Leader(LeaderState { epoch_start, leading_since, ref isr, ref followers }) => {
-            Some(LeaderParts {
-                settings,
-                partition_epoch,
-                replicas,
-                epoch_start,
-                leading_since,
-                isr,
-                followers,
-            })
-        }
+        Role::Leader(LeaderState {
+            epoch_start,
+            leading_since,
+            ref isr,
+            ref followers,
+            pending_deletion,
+        }) => Some(LeaderParts {
+            settings,
+            partition_epoch,
+            replicas,
+            epoch_start,
+            leading_since,
+            isr,
+            followers,
+            deletions,
+            pending_deletion,
+        }),
         Role::Follower | Role::Offline => None,
     };
     let (high_watermark, is_offline) = (high_watermark.offset, state.is_offline());

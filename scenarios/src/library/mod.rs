@@ -87,6 +87,7 @@ pub(crate) static ENTRIES: &[Entry] = &[
     yaml!("elections/last-replica-standing", "C06-standing"),
     yaml!("elections/last-known-leader", "C06-unclean"),
     yaml!("elections/min-isr-changed-while-offline", "C06-min-isr"),
+    yaml!("elections/recovery-wait"),
     yaml!("topics/reassignment", "C07"),
     yaml!("topics/reassignment-retargeted", "C07-retargeted"),
     yaml!("topics/recreation", "I01"),
@@ -147,4 +148,5 @@ pub(crate) static ENTRIES: &[Entry] = &[
     yaml!("differences/share-start-offset-not-stored"),
     yaml!("differences/share-state-survives-truncation"),
     yaml!("differences/damage-not-repaired"),
+    yaml!("differences/deletion-not-committed"),
 ];

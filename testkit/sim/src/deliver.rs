@@ -160,6 +160,7 @@ impl Simulation {
         let request_id = self.request_ids.remove(&rpc);
         if let RpcRequest::Kafka { body, .. } = &request {
             self.observe_delete_records(body);
+            self.observe_deletion_request(id, rpc, body);
         }
         let Some(process) = self.process(id) else {
             return;

@@ -5,6 +5,7 @@
 //! accessed mutably, and those whose fetcher has changed. With [`crate::SimSetup::full_check`] the
 //! others are read too, and the step fails if one of them differs.
 
+mod deletions;
 pub(crate) mod facts;
 mod metadata;
 #[cfg(test)]
@@ -63,6 +64,8 @@ pub(super) struct Observer {
     pub(super) awaits_unclean_election: bool,
     /// The `acks=all` writes in each individual request that is in flight.
     pub(super) durable_writes: BTreeMap<u64, Vec<super::acknowledgements::Write>>,
+    /// The DeleteRecords requests that await their responses, by RPC.
+    deletions: BTreeMap<u64, deletions::Deletion>,
     /// See [`crate::Coverage::unchecked_writes`].
     pub(super) unchecked_writes: u64,
     pub(super) operations: super::violations::OperationCoverage,
@@ -220,10 +223,12 @@ impl Simulation {
             // The log has become tiered while its broker was down, which looks the same (R07).
             tier.lost_checkpoints.push((id, partition.id().clone()));
         }
-        let was_confirmed = seen.is_some_and(|seen| {
-            seen.facts.alter_in_flight && seen.facts.leader_epoch == facts.leader_epoch
-        }) && !facts.alter_in_flight;
-        let attainable = was_confirmed.then(|| attainable(&replica, self.time.now())).flatten();
+        let before_confirmation = seen.filter(|seen| {
+            let is_confirmed = seen.facts.alter_in_flight && !facts.alter_in_flight;
+            is_confirmed && seen.facts.leader_epoch == facts.leader_epoch
+        });
+        let attainable = before_confirmation
+            .and_then(|seen| attainable(&replica, seen.log_end, self.time.now()));
         // A follower can adopt a log start offset above the records that it appends in the same step.
         // They cannot be read any more, so the checker starts over with this log.
         let is_unreadable = |seen: &Seen| !facts.is_leader && seen.log_end < facts.log_start;
@@ -446,10 +451,14 @@ fn clone_reusing(facts: &ReplicaFacts, old: &mut ReplicaFacts) -> ReplicaFacts {
 
 /// The high watermark that the leader's view of its ISR allows. Returns `None` below
 /// `min.insync.replicas`, or if a caught-up replica outside the ISR may still hold it back.
-fn attainable(replica: &Replica, now: Instant) -> Option<Offset> {
+///
+/// The confirmation can itself cause appends, such as a transaction's markers. If `flush.messages` delays
+/// their commit, only the records below `earlier_end` are known to have preceded it.
+fn attainable(replica: &Replica, earlier_end: Offset, now: Instant) -> Option<Offset> {
     let state = &replica.state;
     let isr = state.isr()?;
-    let log_end = replica.facts().log_end.offset;
+    let log_end =
+        if replica.log.is_flush_owed() { earlier_end } else { replica.log.log_end_offset() };
     if isr.effective().len() < state.effective_min_isr() {
         return None;
     }

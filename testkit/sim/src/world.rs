@@ -563,6 +563,7 @@ impl Simulation {
         }
         if client == RAW_CLIENT {
             self.check_acknowledgements(id, &response);
+            self.observe_deletion_response(id, &response);
             self.raw_responses.insert(id, response);
         } else {
             self.deliver_to_client(client, rpc, response);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use protocol::{NodeId, Offset, TopicPartition, Uuid};
 use serde_json::{Value, json};
+use storage::checkpoint::CLEAN_SHUTDOWN;
 use storage::memory::{Crash, SimDisk};
 use testkit::model::Action;
 use testkit::sim::internal::FileDamage;
@@ -285,6 +286,30 @@ fn d03_a_damaged_identity_loses_no_record() -> Result<()> {
     Ok(())
 }
 
+/// The path of a file of the stopped victim, and the position that follows `prefix` in it.
+fn digit_after(name: &str, prefix: &str) -> Result<(PathBuf, u64)> {
+    let disk = stopped(Moment::AfterStop, "highwater")?.0.simulation.node(VICTIM).disk.clone();
+    let (path, bytes) = disk.files(&log_dir(0), name).pop().context("no such file")?;
+    let at = String::from_utf8_lossy(&bytes).find(prefix).context("no such entry")?;
+    Ok((path, (at + prefix.len()) as u64))
+}
+
+/// The controller refuses a broker whose last epoch is beyond the end of the metadata log (C02).
+#[test]
+fn d03_a_broker_registers_although_its_clean_shutdown_marker_has_a_wrong_epoch() -> Result<()> {
+    let simulation = &mut SimSetup::new(1).start()?;
+    simulation.wait_until_all_live()?;
+    simulation.stop_and_wait(VICTIM)?;
+    let disk = simulation.node(VICTIM).disk.clone();
+    let (path, bytes) = disk.files(&log_dir(0), CLEAN_SHUTDOWN).pop().context("no marker")?;
+    let raised = String::from_utf8_lossy(&bytes).replace("Epoch\":", "Epoch\":99");
+    ensure!(raised.len() > bytes.len());
+    let file = storage::Disk::open(&disk, &path, storage::OpenMode::Truncate)?;
+    storage::DiskFile::write_at(&file, &[raised.as_bytes()], 0)?;
+    simulation.start(VICTIM)?;
+    simulation.wait_until_all_live()
+}
+
 /// Each of these loses records or gives wrong responses without a manifest.
 #[test]
 fn d02_the_damage_that_kafkas_rules_spread_is_repaired() -> Result<()> {
@@ -292,9 +317,12 @@ fn d02_the_damage_that_kafkas_rules_spread_is_repaired() -> Result<()> {
     let segments = |topic: &str| disk.files(&log_dir(0).join(format!("{topic}-0")), ".log");
     let (active, _) = segments("plain").pop().context("no segment")?;
     let (compacted, _) = segments("compacted").swap_remove(0);
+    let (starts, start_digit) = digit_after("log-start-offset-checkpoint", "plain 0 ")?;
     for (case, selector) in [
         ((Moment::AfterKill, active, FileDamage::WrongBit), 6 * 8),
         ((Moment::AfterStop, compacted, FileDamage::Emptied), 0),
+        // The offset 2 becomes 6.
+        ((Moment::AfterStop, starts, FileDamage::WrongBit), start_digit * 8 + 2),
     ] {
         ensure!(survives(&case, selector, "highwater").with_context(|| format!("{case:?}"))?);
         let unrepaired = survives(&case, selector, "damage-not-repaired");
@@ -330,7 +358,8 @@ fn d03_without_an_intact_replica_reads_of_lost_records_fail() -> Result<()> {
 
 #[test]
 fn i02_deleted_records_do_not_return_after_all_brokers_are_killed() -> Result<()> {
-    for (rules, start) in [("highwater", 5), ("damage-not-repaired", 0)] {
+    // The manifest and the metadata each suffice.
+    for rules in ["highwater", "damage-not-repaired", "deletion-not-committed"] {
         let mut cluster = Cluster::start(rules)?;
         cluster.perform(json!({ "create-topic": { "topic": "t", "replicas": [[1, 2, 3]] } }))?;
         cluster.perform(json!({ "produce": { "topic": "t", "values": [1, 2, 3, 4, 5, 6] } }))?;
@@ -340,8 +369,7 @@ fn i02_deleted_records_do_not_return_after_all_brokers_are_killed() -> Result<()
         }
         cluster.heal(Duration::from_secs(30))?;
         for node in 1..=3 {
-            cluster
-                .perform(json!({ "expect": { "topic": "t", "node": node, "log_start": start } }))?;
+            cluster.perform(json!({ "expect": { "topic": "t", "node": node, "log_start": 5 } }))?;
         }
     }
     Ok(())
@@ -359,5 +387,69 @@ fn d03_accepting_a_loss_loses_nothing_that_another_replica_has() -> Result<()> {
     cluster.heal(Duration::from_secs(30))?;
     cluster.perform(json!({ "move-leader": { "topic": "plain", "to": 1 } }))?;
     ensure!(cluster.responses()? == responses);
+    Ok(())
+}
+
+/// Without its manifest and its leader epochs, a log that lacks its first segment looks as if those records
+/// had been deleted. Recovery still sees the gap, unless the recovery point is lost as well.
+fn keeps_records_after_lost_start(stopped: &[i32], deleted: usize, lost: &[&str]) -> Result<()> {
+    let mut cluster = Cluster::start("highwater")?;
+    let config = json!({ "segment.ms": 1000, "min.insync.replicas": 1 });
+    cluster.perform(
+        json!({ "create-topic": { "topic": "t", "replicas": [[2, 1, 3]], "config": config } }),
+    )?;
+    let values = ["a", "b", "c", "d", "e", "f"];
+    for (at, value) in (0..).zip(values) {
+        let timestamp = TIMESTAMP + at / 2 * 2000;
+        cluster.perform(
+            json!({ "produce": { "topic": "t", "values": [value], "timestamp": timestamp } }),
+        )?;
+    }
+    if deleted > 0 {
+        cluster.perform(json!({ "delete-records": { "topic": "t", "before": deleted } }))?;
+    }
+    stopped.iter().try_for_each(|node| cluster.perform(json!({ "stop": node })).map(drop))?;
+    let disk = cluster.simulation.node(VICTIM).disk.clone();
+    ensure!(disk.files(&log_dir(0).join("t-0"), ".log").len() == 3);
+    let files = ["t-0/00000000000000000000.log", "t-0/log-manifest", "t-0/leader-epoch-checkpoint"];
+    for file in files.iter().chain(lost) {
+        FileDamage::Deleted.apply((&disk, &disk), &log_dir(0).join(file), 0)?;
+    }
+    stopped
+        .iter()
+        .rev()
+        .try_for_each(|node| cluster.perform(json!({ "start": node })).map(drop))?;
+    cluster.heal(Duration::from_secs(39))?;
+    if cluster.simulation.leads("t", 0) != Some(VICTIM) {
+        cluster.perform(json!({ "move-leader": { "topic": "t", "to": 1 } }))?;
+    }
+    cluster.simulation.run_for(Duration::from_secs(2))?;
+    for node in 1..=3 {
+        cluster
+            .perform(json!({ "expect": { "topic": "t", "node": node, "log_start": deleted } }))?;
+    }
+    cluster.perform(json!({ "consume": { "topic": "t", "values": values[deleted..] } }))?;
+    cluster.simulation.check_everything()
+}
+
+#[test]
+fn d03_a_repair_does_not_start_where_the_damaged_log_does() -> Result<()> {
+    for deleted in [0, 1] {
+        keeps_records_after_lost_start(&[1], deleted, &[])?;
+        keeps_records_after_lost_start(&[1], deleted, &["recovery-point-offset-checkpoint"])?;
+    }
+    Ok(())
+}
+
+#[test]
+fn d02_a_last_leader_that_lost_its_start_loses_the_election() -> Result<()> {
+    keeps_records_after_lost_start(&[2, 3, 1], 0, &[])
+}
+
+#[test]
+fn d03_followers_do_not_adopt_a_damaged_leaders_log_start_offset() -> Result<()> {
+    for deleted in [0, 1] {
+        keeps_records_after_lost_start(&[2, 3, 1], deleted, &["recovery-point-offset-checkpoint"])?;
+    }
     Ok(())
 }

@@ -21,6 +21,7 @@ mod controllers;
 mod coordinator_actions;
 mod damage;
 mod dedicated_controllers;
+mod deletions;
 mod disk_actions;
 mod eligible;
 mod full_check;

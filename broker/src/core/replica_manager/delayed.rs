@@ -180,9 +180,9 @@ pub(super) struct WaitingDeletion {
     pub(super) required: Offset,
 }
 
-/// Computes a partition's low watermark from the current metadata.
+/// Computes a partition's low watermark for a required offset, from the current metadata.
 pub(super) type LowWatermark =
-    Arc<dyn Fn(&Partition) -> Result<Offset, PartitionError> + Send + Sync>;
+    Arc<dyn Fn(&Partition, Offset) -> Result<Offset, PartitionError> + Send + Sync>;
 
 /// A DeleteRecords that waits for the low watermark.
 pub(super) struct DelayedDeleteRecords {
@@ -205,7 +205,8 @@ impl DelayedDeleteRecords {
 
     /// The partition's completion state and its low watermark, which is -1 on error.
     fn check(&self, waiting: &WaitingDeletion) -> (Settlement, Offset) {
-        let low = (self.low_watermark)(&waiting.partition).map_err(|error| error.code().code());
+        let low = (self.low_watermark)(&waiting.partition, waiting.required);
+        let low = low.map_err(|error| error.code().code());
         (settle_delete_records(waiting.required, low), low.unwrap_or(Offset::NONE))
     }
 

@@ -1,11 +1,10 @@
-//! DeleteRecords: the leader raises its log start offset immediately and responds once every live
-//! replica has made that offset durable (I02).
+//! DeleteRecords: the leader commits the offset to the metadata, and responds once every live replica
+//! has made it its durable log start offset (I02).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::{ErrorCode, Offset, TopicPartition, Uuid};
-use replication::partition::Wake;
 use replication::{LogFacts, PartitionError};
 use storage::internal::{durable_log_start, is_manifest_owed};
 
@@ -13,10 +12,10 @@ use super::ReplicaManager;
 use super::append::log_error_code;
 use super::delayed::{DelayedDeleteRecords, DelayedRequest, WaitingDeletion};
 use crate::core::internal_topics::is_internal_in;
-use crate::core::partition::{DeferredEffects, Partition};
+use crate::core::partition::{Partition, Replica};
 
-/// How long a request waits at least for the leader's own manifest.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a request waits at least for the controller and the leader's own manifest.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result for one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,7 +56,7 @@ impl ReplicaManager {
             }
         }
         let manager = Arc::downgrade(self);
-        let low_watermark = Arc::new(move |partition: &Partition| {
+        let low_watermark = Arc::new(move |partition: &Partition, required| {
             let manager = manager.upgrade().ok_or(PartitionError::NotLeaderOrFollower)?;
             if partition.is_removed() {
                 return Err(PartitionError::NotLeaderOrFollower);
@@ -66,16 +65,17 @@ impl ReplicaManager {
             let replica = partition.lock();
             let durable =
                 LogFacts { log_start: durable_log_start(&replica.log), ..replica.facts() };
-            replica.state.low_watermark(&durable, metadata.as_ref())
+            replica.state.deletion_progress(required, &durable, metadata.as_ref())
         });
         // Kafka responds at once in this case, so the request's timeout may be zero.
-        let awaits_only_flush =
+        let awaits_no_follower =
             waiting.iter().all(|WaitingDeletion { partition, required, .. }| {
                 let (metadata, replica) = (self.metadata(), partition.lock());
-                let low = replica.state.low_watermark(&replica.facts(), metadata.as_ref());
+                let deleted = LogFacts { log_start: *required, ..replica.facts() };
+                let low = replica.state.low_watermark(&deleted, metadata.as_ref());
                 low.is_ok_and(|low| low >= *required)
             });
-        let timeout = if awaits_only_flush { timeout.max(FLUSH_TIMEOUT) } else { timeout };
+        let timeout = if awaits_no_follower { timeout.max(COMMIT_TIMEOUT) } else { timeout };
         let deletion = DelayedDeleteRecords { waiting, outcomes, low_watermark, reply };
         if deletion.is_complete() {
             self.complete_delete_records(deletion);
@@ -109,7 +109,8 @@ impl ReplicaManager {
         name: &TopicPartition,
         requested: Offset,
     ) -> Result<(Arc<Partition>, Offset), ErrorCode> {
-        if is_internal_in(&self.metadata().image, &name.topic) {
+        let metadata = self.metadata();
+        if is_internal_in(&metadata.image, &name.topic) {
             return Err(ErrorCode::InvalidTopicException);
         }
         let partition = self.partition(name, Uuid::ZERO).map_err(super::LookupError::code)?;
@@ -120,19 +121,24 @@ impl ReplicaManager {
         let facts = replica.facts();
         let target =
             replica.state.delete_records_target(requested, &facts).map_err(|error| error.code())?;
-        let raised = replica.log.increment_log_start(target);
-        if is_manifest_owed(&replica.log) {
-            self.logs.request_flush(&partition);
-        }
+        let effects = replica.state.delete_records(target, &facts, metadata.as_ref());
+        let deferred = replica.apply_effects(effects);
+        self.flush_log_start(&partition, &replica);
         drop(replica);
-        if let Err(error) = raised {
+        let deferred = deferred.map_err(|error| {
             if error.is_file_error() {
                 self.on_storage_failure(&partition, &error);
             }
-            return Err(log_error_code(&error));
-        }
-        let wake = Wake { fetch: true, delete_records: true, ..Wake::NONE };
-        self.apply_deferred(&partition, DeferredEffects::waking(wake));
+            log_error_code(&error)
+        })?;
+        self.apply_deferred(&partition, deferred);
         Ok((partition, target))
+    }
+
+    /// Has a leader's new log start offset written to its manifest.
+    pub(super) fn flush_log_start(&self, partition: &Arc<Partition>, replica: &Replica) {
+        if is_manifest_owed(&replica.log) {
+            self.logs.request_flush(partition);
+        }
     }
 }

@@ -14,7 +14,7 @@ use protocol::{LeaderEpoch, Offset, TopicIdPartition};
 use replication::EpochEndOffset;
 use replication::bugs::HistoricalBug;
 use replication::internal::{CopySource, LocalLogStart};
-use replication::partition::Wake;
+use replication::partition::{PartitionRegistration, Wake};
 use replication::trace::{Event, Why};
 use replication::truncation::{FollowerLog, Truncation, decide_truncation};
 use storage::internal::{Withdrawal, confirmed_bytes, is_manifest_owed, may_be_damage};
@@ -70,12 +70,8 @@ impl ReplicaManager {
         removal: Removal,
     ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
-        let replica = found.lock();
-        let (needs_repair, start) = (self.needs_repair(&replica), replica.log.log_start_offset());
-        drop(replica);
-        if needs_repair {
-            let start = if removal == Removal::All { offset } else { start.min(offset) };
-            return self.begin_repair(&found, start);
+        if self.needs_repair(&found.lock()) {
+            return self.begin_repair(&found, None);
         } else if active_copy(&found, leader_epoch).is_some() {
             // The offset refers to the copy, not to the log.
             self.remove_copy(&found, leader_epoch);
@@ -86,6 +82,26 @@ impl ReplicaManager {
         let truncated = self.logs.blocking(truncate);
         self.apply_deferred(&found, deferred);
         truncated.unwrap_or_else(|error| Err(self.replica_error(&found, error)))
+    }
+
+    /// Empties the log of a replica that is about to lead, if all its records are deleted and it ends
+    /// below the deleted offset (I02). Returns false if that has failed.
+    pub(super) fn restart_log_if_deleted(
+        &self,
+        partition: &Partition,
+        registration: &PartitionRegistration,
+    ) -> bool {
+        let mut replica = partition.lock();
+        let facts = replica.facts();
+        let Some(start) = replica.state.prepare_log_restart(registration, &facts) else {
+            return true;
+        };
+        drop(replica);
+        let (epoch, mut deferred) = (registration.leader_epoch, DeferredEffects::default());
+        let restarted = self.truncate_files(partition, epoch, start, Removal::All, &mut deferred);
+        self.apply_deferred(partition, deferred);
+        let restarted = restarted.inspect_err(|error| self.on_storage_failure(partition, error));
+        matches!(restarted, Ok(Ok(())))
     }
 
     /// Lowers the checkpoints, truncates and syncs. `deferred` is set even if the sync fails. The
@@ -191,9 +207,8 @@ impl ReplicaAccess for ReplicaManager {
         if copy.is_some() || !self.needs_repair(&replica) {
             return Ok(copy.unwrap_or_else(|| log_of(&replica)));
         }
-        let start = replica.log.log_start_offset();
         drop(replica);
-        self.begin_repair(&found, start)?;
+        self.begin_repair(&found, None)?;
         self.log(partition)
     }
 
@@ -253,7 +268,7 @@ impl ReplicaAccess for ReplicaManager {
         let replica = found.lock();
         if self.needs_repair(&replica) {
             drop(replica);
-            return self.begin_repair(&found, source.log_start_offset.min(offset));
+            return self.begin_repair(&found, None);
         }
         // After an unclean election, the lost records may be the ones for which compaction has
         // removed earlier values, here or on the replica that this one copied (T13).
@@ -288,6 +303,10 @@ impl ReplicaAccess for ReplicaManager {
         leader_epoch: LeaderEpoch,
         offset: Offset,
     ) -> Result<(), ReplicaError> {
+        let found = self.followed(partition)?;
+        if self.needs_repair(&found.lock()) {
+            return self.begin_repair(&found, Some(offset));
+        }
         self.truncate(partition, leader_epoch, offset, Removal::All)
     }
 

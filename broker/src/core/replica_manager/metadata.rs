@@ -12,6 +12,7 @@ use protocol::{BrokerEpoch, LeaderEpoch, NodeId, TopicId, TopicIdPartition, Topi
 use replication::internal::{apply_metadata, reconsider_high_watermark, requires_new_copies};
 use replication::partition::{PartitionRegistration, RoleChange};
 use replication::time::Now;
+use storage::internal::damage;
 
 use super::ReplicaManager;
 use super::creation::{CreationBatch, Images};
@@ -94,8 +95,8 @@ impl ReplicaManager {
     /// Creates all logs and then assigns roles, so that one sync per log directory makes every new
     /// partition directory durable before it is written to.
     ///
-    /// Returns the partitions left without a role because creating or syncing ran out of file
-    /// descriptors.
+    /// Returns the partitions left without a role because creating, syncing or restarting a log ran
+    /// out of file descriptors.
     pub(super) fn apply_partitions(
         &self,
         images: Images<'_>,
@@ -152,13 +153,20 @@ impl ReplicaManager {
                     .push((partition.id().topic_id, partition.id().topic_partition.partition));
                 continue;
             }
-            self.change_role(metadata, &partition, &registration(image), changes, now);
+            if !self.change_role(metadata, &partition, &registration(image), changes, now) {
+                let id = partition.id();
+                if self.logs.is_online(&partition) {
+                    pending_creations.push((id.topic_id, id.topic_partition.partition));
+                }
+                continue;
+            }
             self.check_assignment(&partition, image);
             apply_tiering(self, &partition);
         }
         pending_creations
     }
 
+    /// Returns false if the replica has no role, because its log could not be restarted (I02).
     fn change_role(
         &self,
         metadata: &Arc<MetadataCache>,
@@ -166,13 +174,19 @@ impl ReplicaManager {
         registration: &PartitionRegistration,
         changes: &mut FetcherChanges,
         now: Now,
-    ) {
+    ) -> bool {
         let id = partition.id().clone();
         let is_unclean = partition.settings().log.compact
             && requires_new_copies(&partition.lock().state, registration);
+        if !self.restart_log_if_deleted(partition, registration) {
+            changes.stop.push(id);
+            return false;
+        }
         let files = is_unclean.then(|| partition.lock_files());
         let mut replica = partition.lock();
         let raised = is_unclean.then(|| raise_removal_offset(&mut replica.log, registration));
+        let is_damaged = damage(&replica.log).is_some();
+        replica.state.set_log_start_doubted(is_damaged);
         let (facts, update) = (replica.facts(), (registration, partition.settings().partition));
         let (role, effects) =
             apply_metadata(&mut replica.state, update, &facts, metadata.as_ref(), now.monotonic);
@@ -190,7 +204,11 @@ impl ReplicaManager {
                 });
             }
         }
+        let raises_log_start = effects.raise_log_start.is_some();
         let deferred = replica.apply_effects(effects);
+        if raises_log_start {
+            self.flush_log_start(partition, &replica);
+        }
         drop(replica);
         let written = raised.flatten().map_or(Ok(()), |removal| removal.write());
         drop(files);
@@ -201,6 +219,7 @@ impl ReplicaManager {
         if let Err(error) = written {
             self.on_storage_failure(partition, &error);
         }
+        true
     }
 
     /// Restarts fetching from leaders whose registration changed, since their address may differ.

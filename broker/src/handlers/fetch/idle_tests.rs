@@ -152,6 +152,7 @@ fn delete(broker: &TestBroker, partition: i32, offset: i64) {
     let topic = DeleteRecordsTopic { name: "t".into(), partitions, ..Default::default() };
     let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1, ..Default::default() };
     let _response = broker.send(2, request);
+    broker.commit_deletions(&broker.core.replicas);
 }
 
 /// Sends a follower fetch from broker 2 at the log end offset.

@@ -16,7 +16,9 @@ use protocol::messages::{
 use protocol::records::{Batches, ProducerStamp};
 use protocol::{Records, RequestBody, TopicPartition, Uuid};
 
-use crate::handlers::testing::{Call, Inbox, TestBroker, batch, produce, response_of, topic_id};
+use crate::handlers::testing::{
+    Call, Inbox, TestBroker, batch, deletions_in, produce, response_of, topic_id,
+};
 
 const VERSION: i16 = 17;
 const REPLICAS: [&[i32]; 5] = [&[1, 2], &[1, 2], &[1, 2, 3], &[1, 2, 3], &[1]];
@@ -333,7 +335,9 @@ fn commit(broker: &TestBroker, call: Call) {
             if image.is_some_and(|image| image.partition_epoch.get() == proposed.partition_epoch) {
                 let nodes = proposed.new_isr_with_epochs.iter().map(|it| it.broker_id).collect();
                 let (topic_id, isr) = (Some(topic.topic_id.into()), Some(NodeList { nodes }));
-                let change = PartitionChange { topic_id, partition, isr, ..Default::default() };
+                let deletions = deletions_in(proposed);
+                let change =
+                    PartitionChange { topic_id, partition, isr, deletions, ..Default::default() };
                 broker.apply(&[change.into()]);
             }
         }

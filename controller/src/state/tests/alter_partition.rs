@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::image::LeaderRecoveryState;
+use replication::internal::alter_partition_entry;
+use replication::{Deletions, IsrProposal};
 
 /// Proposes ISR `[1, 2]` after applying `mutate`, checks that the partition keeps its leader and
 /// ISR, and returns the error.
@@ -177,4 +179,35 @@ fn isr_cannot_expand_while_leader_is_recovering_h13() {
         (0, 0, 3)
     );
     cluster.set_isr(&[2, 1]);
+}
+
+/// Proposes to delete the records below `offset`, with an ISR that must be ignored.
+fn deletion(cluster: &Cluster, offset: i64) -> AlterPartitionRequest {
+    let (mut request, current) = (cluster.proposal(&[]), cluster.partition(0));
+    let proposal = IsrProposal {
+        leader_epoch: current.leader_epoch,
+        partition_epoch: current.partition_epoch,
+        new_isr: Vec::new(),
+        leader_recovery_state: Default::default(),
+        delete_below: Some(protocol::Offset(offset)),
+    };
+    *partition(&mut request) = alter_partition_entry(0, &proposal);
+    request
+}
+
+#[test]
+fn the_deleted_offset_only_rises_and_only_by_the_current_leader_i02() {
+    let mut cluster = Cluster::with_topic();
+    let deleted = Some(Deletions { below: protocol::Offset(5), ..Deletions::NEW });
+    for offset in [5, 3, -1] {
+        assert_eq!(cluster.alter(deletion(&cluster, offset)).1.error_code, 0);
+        assert_eq!(cluster.partition(0).deletions, deleted);
+        assert_eq!(cluster.state_of(0), (1, 0, 1, vec![1, 2, 3]));
+    }
+    let deposed = deletion(&cluster, 9);
+    cluster.fence(1);
+    assert_eq!(cluster.alter(deposed).1.error_code, ErrorCode::FencedLeaderEpoch.code());
+    assert_eq!(cluster.partition(0).deletions, deleted);
+    let record = cluster.partition(0).to_record(cluster.topic_id(), 0);
+    assert_eq!(PartitionImage::from_record(&record).deletions, deleted, "in a snapshot");
 }

@@ -52,6 +52,7 @@ impl Controller {
             adding_replicas: Vec::new(),
             isr: ids(&self.isr),
             leader_recovery_state: self.recovery,
+            deletions: None,
         }
     }
 

@@ -21,6 +21,7 @@
 //! | INV-I16 | the high watermark does not advance below `min.insync.replicas` (H06) | `partition` |
 //! | INV-I17 | a confirmed ISR immediately commits what all its members have (H04) | this module |
 //! | INV-I18 | some assigned replica has every committed record that faults have spared | `partition` |
+//! | INV-I19 | no later leader has a record whose deletion was confirmed | `partition` |
 //! | INV-G1 | a partition has one owner per group generation | `groups` |
 //! | INV-G2 | member epochs, and generations with an assignment, are monotonic | `groups` |
 //! | INV-G3 | acknowledged offset commits are durable | `groups` |
@@ -232,6 +233,8 @@ pub struct LogChange {
 #[derive(Debug)]
 pub struct Checker {
     model: FaultModel,
+    /// Whether `model` allows a loss only because faults may have destroyed a record's last copy.
+    requires_survivors: bool,
     partitions: BTreeMap<TopicIdPartition, PartitionTracker>,
     cluster: ClusterTracker,
     clients: ClientTracker,
@@ -246,6 +249,7 @@ impl Checker {
     pub fn new(model: FaultModel) -> Self {
         Self {
             model,
+            requires_survivors: false,
             partitions: BTreeMap::new(),
             cluster: ClusterTracker::default(),
             clients: ClientTracker::default(),
@@ -259,7 +263,16 @@ impl Checker {
     /// Extends the fault model to unclean elections for the rest of the run.
     pub fn allow_unclean_elections(&mut self) {
         self.model.unclean_elections = true;
+        self.requires_survivors = false;
         self.partitions.values_mut().for_each(|tracker| tracker.are_logs_checked = false);
+    }
+
+    /// Allows faults to destroy the last copy of a committed record, for the rest of the run. That disables
+    /// the same checks as unclean elections do, but a leader must still have what has survived (INV-I2).
+    pub fn allow_destroyed_records(&mut self) {
+        let requires_survivors = self.requires_survivors || !self.model.unclean_elections;
+        self.allow_unclean_elections();
+        self.requires_survivors = requires_survivors;
     }
 
     /// The faults that the checks allow for so far.
@@ -300,6 +313,11 @@ impl Checker {
         let tracker = self.partitions.entry(partition.clone()).or_default();
         let controller = self.cluster.partition(partition);
         let brokers = self.cluster.brokers();
+        if self.requires_survivors
+            && let Some(controller) = controller
+        {
+            tracker.check_survivors(controller, &mut found);
+        }
         tracker.check(self.model, controller, brokers, &mut found);
         for decided in tracker.take_decided() {
             if !self.model.unclean_elections {
@@ -404,6 +422,19 @@ impl Checker {
         let tracker = self.partitions.entry(partition.clone()).or_default();
         let mut found = Vec::new();
         tracker.on_acked(self.model, base, values, &mut found);
+        self.add(&partition.topic_partition, found);
+    }
+
+    /// Records that `node` has confirmed a DeleteRecords, and checks the later leaders (INV-I19).
+    pub fn on_deletion_confirmed(
+        &mut self,
+        node: NodeId,
+        partition: &TopicIdPartition,
+        below: Offset,
+    ) {
+        let tracker = self.partitions.entry(partition.clone()).or_default();
+        let mut found = Vec::new();
+        tracker.on_deletion_confirmed(node, below, &mut found);
         self.add(&partition.topic_partition, found);
     }
 

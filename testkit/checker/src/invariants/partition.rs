@@ -50,6 +50,8 @@ pub(super) struct PartitionTracker {
     committed: Vec<BatchEntry>,
     high_watermark: Offset,
     highest_log_start: Offset,
+    /// The highest offset that DeleteRecords was confirmed for, by leader epoch.
+    confirmed_deletions: BTreeMap<LeaderEpoch, Offset>,
     replicas: BTreeMap<NodeId, ReplicaTracker>,
     /// How far each closed log can match the committed one, and its last leader epoch.
     closed: BTreeMap<NodeId, (Offset, LeaderEpoch)>,
@@ -325,6 +327,7 @@ impl PartitionTracker {
             );
         }
         self.check_one_leader_per_epoch(found);
+        self.check_deletions(found);
         if let Some(controller) = controller {
             self.check_maximal_isr(controller, found);
         }
@@ -360,6 +363,35 @@ impl PartitionTracker {
                         facts.high_watermark, replica.matched
                     ),
                 ));
+            }
+        }
+    }
+
+    pub(super) fn on_deletion_confirmed(
+        &mut self,
+        node: NodeId,
+        below: Offset,
+        found: &mut Vec<Violation>,
+    ) {
+        let confirmed = self.confirmed_deletions.entry(self.epoch_on(node)).or_default();
+        *confirmed = below.max(*confirmed);
+        self.check_deletions(found);
+    }
+
+    /// A leader starts at or above every deletion that an earlier epoch has confirmed (INV-I19).
+    fn check_deletions(&self, found: &mut Vec<Violation>) {
+        for (node, ReplicaTracker { facts, .. }) in &self.replicas {
+            let earlier = self.confirmed_deletions.range(..facts.leader_epoch);
+            if facts.is_leader
+                && let Some(below) = earlier.map(|(_, below)| *below).max()
+                && facts.log_start < below
+            {
+                let what = format!(
+                    "broker {node} leads epoch {} with log start offset {}, but the deletion of the \
+                     records below {below} was confirmed",
+                    facts.leader_epoch, facts.log_start
+                );
+                found.push(violation("I19", what));
             }
         }
     }

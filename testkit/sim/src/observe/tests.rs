@@ -95,7 +95,7 @@ fn a_follower_that_appends_below_its_new_log_start_offset_is_observed() -> Resul
     simulation.wait_for_isr("t", 0, &[1])?;
     let mut perform = |action| simulation.perform(&Action::from_json(action)?);
     perform(serde_json::json!({ "produce": { "topic": "t", "values": ["a", "b"] } }))?;
-    // The leader deletes the record at once, but waits for the follower in its response.
+    // The leader deletes the record, but waits for the follower in its response.
     let deletion = serde_json::json!({ "topic": "t", "before": 1, "error": "REQUEST_TIMED_OUT" });
     perform(serde_json::json!({ "delete-records": deletion }))?;
 

@@ -15,7 +15,7 @@ use replication::time::Now;
 use replication::trace::{Event, Why};
 use replication::{EpochEndOffset, FollowerFetch, LogOffsetMetadata, removal};
 use storage::LogError;
-use storage::internal::{check_first_batch, is_epoch_lost};
+use storage::internal::{check_first_batch, damage, is_epoch_lost};
 
 use super::types::{FetchParams, FetchResult, error_result};
 use crate::core::metadata_cache::MetadataCache;
@@ -262,6 +262,11 @@ impl ReplicaManager {
             && removal::to_report(replica.log.removal_offset(), fetch.fetch_offset).is_some()
             && !self.logs.rules().has(HistoricalBug::UncoordinatedCompaction);
         let report = is_below_removal.then(|| compaction_report(&replica.log));
+        let may_delete = is_follower && report.is_none() && fetch.fetch_offset > facts.log_start;
+        if may_delete && damage(&replica.log).is_some() {
+            // The log may start here only because it has lost the records that this follower has (D03).
+            result.log_start_offset = facts.log_start.min(replica.state.deleted_below());
+        }
         result.records = data.records;
         let parked = ParkedPartition {
             start: Some(data.start),
@@ -313,7 +318,9 @@ impl ReplicaManager {
         };
         let effects =
             replica.state.on_follower_fetch(id, &progress, facts, request.metadata.as_ref())?;
-        let mut deferred = replica.apply_effects(effects)?;
+        let (epochs, brokers) = (replica.log.epochs(), request.metadata.as_ref());
+        let adopted = replica.state.adopt_deletion(id, epochs, facts, brokers);
+        let mut deferred = replica.apply_effects(effects.then(adopted))?;
         // A delayed DeleteRecords may be waiting for this follower's log start offset.
         deferred.wake.delete_records = true;
         Ok(deferred)

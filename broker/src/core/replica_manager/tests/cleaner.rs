@@ -197,6 +197,7 @@ fn fixture(partitions: i32, configs: &[(&str, &str)], damage: impl FnOnce(&Path)
             adding_replicas: Vec::new(),
             isr: vec![NodeId(1), NodeId(2)],
             leader_recovery_state: LeaderRecoveryState::Recovered,
+            deletions: None,
         };
         let (metadata, now) = (fixture.replicas.metadata(), fixture.clock.now().monotonic);
         let mut replica = partition.lock();

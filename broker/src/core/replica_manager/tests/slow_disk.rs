@@ -303,6 +303,8 @@ fn flush_ms_retention_and_deletion_sync_without_shared_locks() {
     let below = vec![(TopicPartition::new("t", 0), Offset(2))];
     let delete = || drop(fixture.replicas.delete_records(TIMEOUT, below, Box::new(drop)));
     assert_eq!(fixture.syncs_of(delete), 0);
+    fixture.broker.commit_deletions(&fixture.replicas);
+    assert_eq!(fixture.syncs_of(|| fixture.apply_metadata()), 0);
     assert!(fixture.maintain_after(3600) > 0);
     assert_eq!(fixture.partition().lock().log.segment_count(), 2);
     assert_eq!(fixture.log_end_after_power_loss(), Offset(4));
