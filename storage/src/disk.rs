@@ -59,9 +59,11 @@ pub trait Disk: Clone + Debug + Send + Sync + 'static {
     fn remove_dir(&self, path: &Path) -> io::Result<()>;
     /// Lists a directory in sorted order, skipping names that are not UTF-8.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
-    /// Creates a directory and its parents. Succeeds if it already exists.
+    /// Creates a directory and its parents, for their owner only. Succeeds if it already exists, and
+    /// leaves its permissions as they are.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// Like [`Disk::create_dir_all`], but fails with [`io::ErrorKind::NotFound`] without the parent.
+    /// The parent and the umask decide who has access, so that several users can share a remote tier.
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         match dir.parent() {
             Some(parent) if !self.exists(parent)? => Err(io::ErrorKind::NotFound.into()),
@@ -90,6 +92,12 @@ pub trait Disk: Clone + Debug + Send + Sync + 'static {
     /// The capacity of the volume that contains `path`, or `None` if it is unbounded.
     fn space(&self, _path: &Path) -> io::Result<Option<DiskSpace>> {
         Ok(None)
+    }
+    /// Identifies the page cache that holds the unsynced writes to the volume of the file at `path`, which
+    /// must never be modified. The value changes when the machine restarts, and differs for a copy of
+    /// that file. `None` if the disk cannot show either.
+    fn page_cache_id(&self, _path: &Path) -> Option<String> {
+        None
     }
 }
 

@@ -7,7 +7,7 @@
 //! - `voters`: the configured voters, see [`static_voters`].
 //! - `progress`: how far the others have come, see [`progress`].
 
-mod formats;
+pub(super) mod formats;
 pub(super) mod open;
 mod progress;
 mod retry;
@@ -18,7 +18,7 @@ pub(super) mod write_hook;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -59,6 +59,17 @@ struct Segment {
     bytes: u64,
 }
 
+/// Creates the metadata log's directory if needed, and closes it to other users, because the log
+/// holds dynamic passwords and SCRAM credentials.
+pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
+    const OWNER_ONLY: u32 = 0o700;
+    fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(dir)?;
+    // This fails if another user owns the directory, or if the file system has no permissions. The
+    // operator has then decided who has access.
+    let _ = fs::set_permissions(dir, fs::Permissions::from_mode(OWNER_ONLY));
+    Ok(())
+}
+
 impl FileQuorumStorage {
     /// Opens the storage in `dir`, creating the directory if needed.
     ///
@@ -77,7 +88,7 @@ impl FileQuorumStorage {
         segment_bytes: u64,
     ) -> Result<Self, QuorumError> {
         let dir = dir.into();
-        fs::create_dir_all(&dir).map_err(io_error(&dir))?;
+        create_private_dir(&dir).map_err(io_error(&dir))?;
         let mut storage = Self {
             hard_state: HardState::default(),
             snapshot: (0, 0),
@@ -256,11 +267,11 @@ impl FileQuorumStorage {
     }
 
     fn segment_path(&self, sequence: u64) -> PathBuf {
-        self.dir.join(format!("{sequence:020}.log"))
+        self.dir.join(formats::segment_name(sequence))
     }
 
     fn snapshot_path(&self, index: u64, term: u64) -> PathBuf {
-        self.dir.join(format!("{index:020}-{term:010}.checkpoint"))
+        self.dir.join(formats::snapshot_name(index, term))
     }
 }
 

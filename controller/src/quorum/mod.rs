@@ -25,6 +25,12 @@ mod timing;
 
 pub use codec::is_granted_vote;
 #[cfg(feature = "host")]
+pub(crate) use file::create_private_dir;
+#[cfg(feature = "host")]
+pub(crate) use file::formats::INITIAL_USERS;
+#[cfg(feature = "host")]
+pub use file::formats::is_metadata_file;
+#[cfg(feature = "host")]
 pub(crate) use file::open::salvage;
 #[cfg(feature = "host")]
 pub(crate) use file::static_voters::{

@@ -8,9 +8,7 @@ use std::path::Path;
 
 use security::scram::{ScramCredential, ScramMechanism, UserCredential};
 
-use crate::quorum::QuorumError;
-
-const FILE: &str = "initial-scram-users";
+use crate::quorum::{INITIAL_USERS as FILE, QuorumError};
 
 fn with_path(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
@@ -25,7 +23,7 @@ pub fn write_initial_users(dir: &Path, users: &[UserCredential]) -> io::Result<(
     let (path, temporary) = (dir.join(FILE), dir.join(format!("{FILE}.tmp")));
     let text: String = users.iter().map(UserCredential::to_line).collect();
     let write = || {
-        fs::create_dir_all(dir)?;
+        crate::quorum::create_private_dir(dir)?;
         let mut options = OpenOptions::new();
         let mut file =
             options.write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;

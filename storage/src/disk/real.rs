@@ -2,9 +2,9 @@
 
 use std::fs;
 use std::io::{self, IoSlice};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use super::{DirEntry, Disk, DiskFile, DiskSpace, OpenMode};
@@ -32,6 +32,17 @@ static SYNC_WATCHER: OnceLock<fn(Duration)> = OnceLock::new();
 pub fn watch_syncs(watcher: fn(Duration)) {
     let _ = SYNC_WATCHER.set(watcher);
 }
+
+/// A value that the kernel chooses at random when it starts.
+static BOOT_ID: LazyLock<Option<String>> = LazyLock::new(|| {
+    let text = if cfg!(target_os = "linux") {
+        fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?
+    } else {
+        let mut sysctl = std::process::Command::new("/usr/sbin/sysctl");
+        String::from_utf8(sysctl.args(["-n", "kern.bootsessionuuid"]).output().ok()?.stdout).ok()?
+    };
+    Some(text.trim().to_owned()).filter(|id| !id.is_empty())
+});
 
 impl Disk for RealDisk {
     type File = RealFile;
@@ -79,7 +90,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        fs::create_dir_all(dir)
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
@@ -110,6 +121,12 @@ impl Disk for RealDisk {
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
         path.try_exists()
+    }
+
+    /// The device number is left out, because it can change when a container restarts.
+    fn page_cache_id(&self, path: &Path) -> Option<String> {
+        let (boot, file) = (BOOT_ID.as_ref()?, fs::metadata(path).ok()?);
+        Some(format!("{boot} {} {}.{:09}", file.ino(), file.ctime(), file.ctime_nsec()))
     }
 
     fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>> {

@@ -23,6 +23,8 @@ use std::time::Duration;
 
 pub use disk::{FaultyDisk, FaultyFile};
 
+use crate::{Disk, RealDisk};
+
 /// The directory through which a supervisor injects faults into one node's [`FaultyDisk`].
 #[derive(Clone, Debug)]
 pub struct FaultDir(PathBuf);
@@ -135,7 +137,7 @@ impl FaultDir {
     }
 
     fn open_control(&self) -> io::Result<File> {
-        fs::create_dir_all(&self.0)?;
+        RealDisk.create_dir_all(&self.0)?;
         let path = self.0.join("control");
         File::options().read(true).write(true).create(true).truncate(false).open(path)
     }

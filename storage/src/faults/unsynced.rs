@@ -16,6 +16,7 @@ use std::time::UNIX_EPOCH;
 use parking_lot::Mutex;
 
 use crate::files::METADATA_DIR;
+use crate::{Disk, RealDisk};
 
 const RECORD_HEADER_BYTES: u64 = 16;
 
@@ -45,7 +46,7 @@ pub(super) struct Journal {
 
 impl Journal {
     pub(super) fn load(dir: PathBuf) -> io::Result<Self> {
-        fs::create_dir_all(&dir)?;
+        RealDisk.create_dir_all(&dir)?;
         let mut synced_lengths = BTreeMap::new();
         for entry in fs::read_dir(&dir)? {
             synced_lengths.extend(entry?.file_name().to_str().and_then(parse_entry_name));

@@ -15,13 +15,14 @@ use protocol::{FileRegion, Offset, TopicPartition};
 use replication::time::Now;
 
 use super::recover_dir::SEGMENT_FILES;
-use super::{Log, OpenLog, Prefix, Startup, remove_partition_dir};
+use super::{Log, OpenLog, Prefix, Startup};
 use crate::checkpoint;
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError, Result};
 use crate::files;
+use crate::own_files::{copy_layout, remove_own_dir};
 use crate::segment::{Segment, remove_if_exists};
 use crate::slice::LogSlice;
 
@@ -67,8 +68,11 @@ impl Prefix {
         now: Now,
     ) -> Result<Log> {
         let (disk, dir) = (open.disk, &open.dir);
-        remove_partition_dir(disk, dir)?;
-        disk.create_dir(dir).at("create", dir)?;
+        remove_own_dir(disk, dir, copy_layout)?;
+        // Only a segment for the shared tier starts with batches. A replica's log is private.
+        let created =
+            if batches.is_some() { disk.create_dir(dir) } else { disk.create_dir_all(dir) };
+        created.at("create", dir)?;
         checkpoint::write_leader_epochs(disk, dir, &self.epochs())?;
         let path = dir.join(files::file_name(self.offset(), files::LOG));
         let file = disk.open(&path, OpenMode::Truncate).at("create", &path)?;

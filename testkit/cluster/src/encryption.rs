@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
 use testkit_client::ClientTls;
@@ -27,10 +27,11 @@ pub struct Encryption {
 
 impl Encryption {
     /// Generates a CA (`authority.pem`) in `directory`, and a key and signed certificate each for
-    /// the nodes (`node.pem`) and a client (`client.pem`). Client authentication is required.
+    /// the nodes (`node.pem`) and a client (`client.pem`). Client authentication is required. Only
+    /// their owner can read the files.
     ///
     /// # Errors
-    /// The directory is not writable.
+    /// The directory is not writable, or has a file of one of those names that Highwater did not write.
     pub fn make(directory: &Path) -> Result<Encryption> {
         let mut authority = named("authority")?;
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -39,8 +40,7 @@ impl Encryption {
         let issuer = Issuer::new(authority, key);
         let write = |name: &str, text: String| -> Result<PathBuf> {
             let path = directory.join(name);
-            std::fs::write(&path, text)
-                .with_context(|| format!("cannot write {}", path.display()))?;
+            crate::generated_file::write(&path, &text)?;
             Ok(path)
         };
         let signed = |name: &str, owner: &str| {

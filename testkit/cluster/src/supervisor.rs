@@ -1,7 +1,6 @@
 //! The lifecycle of real nodes, whether in child processes, in this one or on other hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -10,6 +9,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use broker::config::{BrokerConfig, merge};
 use broker::host::cluster_id_of;
 use broker::internal::{TIER_FAULTS_KEY, TierFaults};
+use storage::{Disk, RealDisk};
 use testkit_model::driver::NodeOperation;
 use tokio::runtime::Runtime;
 
@@ -572,17 +572,11 @@ fn environment(cluster_id: Option<&str>, link: Settings) -> Vec<(String, String)
 }
 
 fn write_properties(spec: &NodeLaunch) -> Result<PathBuf> {
-    std::fs::create_dir_all(&spec.dir)
+    RealDisk
+        .create_dir_all(&spec.dir)
         .with_context(|| format!("cannot create {}", spec.dir.display()))?;
-    let mut text = String::new();
-    for (key, value) in &spec.settings {
-        let value = value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");
-        writeln!(text, "{key}={value}")?;
-    }
+    let text = broker::config::properties::format(&spec.settings);
     let properties = spec.dir.join("server.properties");
-    // It can hold passwords. A new temporary file is private to its owner from the start.
-    let file = tempfile::NamedTempFile::new_in(&spec.dir)?;
-    std::fs::write(&file, text)?;
-    file.persist(&properties)?;
+    crate::generated_file::write(&properties, &text)?;
     Ok(properties)
 }

@@ -1,7 +1,8 @@
 //! The directory of a cluster whose data is not kept.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -18,8 +19,9 @@ const MAX_AWAITED_DIRS: usize = 512;
 /// Nodes in child processes outlive their parent for a moment, and may still create files.
 const REMOVE_AFTER_EXIT: &str = r#"rm -rf -- "$1"; sleep 2; rm -rf -- "$1""#;
 
-/// A temporary directory, whose path is gone once it is dropped. If it has many partitions, it is
-/// renamed and a background process removes it. So does one if this process is killed.
+/// A temporary directory that only its owner can enter, and whose path is gone once it is dropped.
+/// If it has many partitions, it is renamed and a background process removes it. So does one if this
+/// process is killed.
 #[derive(Debug)]
 pub(crate) struct TemporaryDir {
     dir: TempDir,
@@ -28,7 +30,8 @@ pub(crate) struct TemporaryDir {
 
 impl TemporaryDir {
     pub(crate) fn new() -> io::Result<Self> {
-        let dir = tempfile::Builder::new().prefix("highwater-").tempdir()?;
+        let private = Permissions::from_mode(0o700);
+        let dir = tempfile::Builder::new().prefix("highwater-").permissions(private).tempdir()?;
         let guard = ExitGuard::new(REMOVE_AFTER_EXIT, &[dir.path().as_os_str()]);
         Ok(Self { dir, _guard: guard })
     }

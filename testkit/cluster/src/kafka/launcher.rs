@@ -9,11 +9,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, getpgid, kill_process};
+use storage::{Disk, RealDisk};
 use testkit_model::driver::NodeOperation;
 
 use super::{Installation, Layout, unsupported_on_kafka};
-use crate::NodeId;
 use crate::spec::Settings;
+use crate::{NodeId, generated_file};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -48,14 +49,15 @@ impl Launcher {
     /// # Errors
     /// A file cannot be written, or Kafka rejects the configuration.
     pub fn create(&self, adjust: &dyn Fn(NodeId, &mut Settings)) -> Result<()> {
-        fs::write(self.directory.join("log4j.properties"), LOG4J_1)?;
+        generated_file::write(&self.directory.join("log4j.properties"), LOG4J_1)?;
         for node in self.layout.nodes() {
             let mut properties = self.layout.properties(node, &self.directory);
             adjust(node, &mut properties);
             let escape = |text: &str| text.replace('\\', "\\\\").replace('\n', "\\n");
             let lines = properties.iter().map(|(key, value)| format!("{key}={}\n", escape(value)));
-            fs::create_dir_all(self.node_dir(node))?;
-            fs::write(self.node_dir(node).join("server.properties"), String::from_iter(lines))?;
+            RealDisk.create_dir_all(&self.node_dir(node))?;
+            let path = self.node_dir(node).join("server.properties");
+            generated_file::write(&path, &String::from_iter(lines))?;
         }
         self.format(&Vec::from_iter(self.layout.nodes()))
     }
