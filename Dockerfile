@@ -52,6 +52,8 @@ USER 65532:65532
 # There is no shell to print a cause. The binary ignores the last argument, but a failed build shows it.
 RUN ["/highwater", "--version", "If this fails with 'no such file or directory', the binary is dynamically linked. Build a static one with docker/prebuild."]
 ENV KAFKA_LOG_DIRS=/var/lib/highwater
+# `up` stores a generated token here. There is no home directory, and the root may be read-only.
+ENV XDG_STATE_HOME=/dev/shm
 VOLUME /var/lib/highwater
 EXPOSE 9092
 STOPSIGNAL SIGTERM

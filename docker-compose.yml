@@ -86,7 +86,10 @@ services:
     <<: *highwater
     command: [up, --lab, --control, "0.0.0.0:9080", --remote, "0.0.0.0:9081", --data, /nodes]
     ports: ["127.0.0.1:9080:9080"]
-    environment: *tools
+    environment:
+      <<: *tools
+      # At this address, commands find the token that the lab generates for nodes with SASL or ACLs.
+      HIGHWATER_CONTROL: 127.0.0.1:9080
     # The image declares this volume. Without a mount, each new container would leave one behind.
     tmpfs: [/var/lib/highwater]
     # For `highwater action read-replica`.

@@ -1,13 +1,12 @@
 //! The options with which `explore` and `scenario run` describe an application, its cluster and its CI.
 
-use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
 
 use crate::bugs::RulesArgument;
-use crate::settings::parse_sets;
+use crate::settings::{ClusterSettings, SettingsArguments};
 use crate::up::GENERATED_KEYS;
 
 /// Clap repeats a value that it rejects, and these may hold passwords, so they are parsed later.
@@ -24,9 +23,8 @@ pub struct ApplicationArguments {
     /// appends ids to the file $HIGHWATER_ACKED, exactly those records are expected.
     #[arg(long, value_name = "COMMAND")]
     pub workload: Option<String>,
-    /// Set a Kafka configuration key on every node, such as those for SASL or TLS (repeatable).
-    #[arg(long = "set", value_name = "KEY=VALUE")]
-    pub sets: Vec<String>,
+    #[command(flatten)]
+    pub settings: SettingsArguments,
     /// Fail on warnings too: crashed, gave-up, shutdown-hangs, busy-loop and protocol.
     #[arg(long)]
     pub strict: bool,
@@ -56,19 +54,17 @@ impl ApplicationArguments {
         (1..).zip(&self.services).map(parse).collect()
     }
 
-    pub fn settings(&self) -> Result<BTreeMap<String, String>> {
-        let settings = parse_sets(&self.sets)?;
-        if let Some(key) = GENERATED_KEYS.iter().find(|key| settings.contains_key(**key)) {
-            bail!("--set {key}: each node gets its own value of this key; remove it");
+    pub fn settings(&self) -> Result<ClusterSettings> {
+        let settings = self.settings.read()?;
+        if let Some(origin) = GENERATED_KEYS.iter().find_map(|key| settings.origin(key)) {
+            bail!("{origin}: each node gets its own value of this key; remove it");
         }
-        if settings.contains_key(controller::internal::RULES_KEY) {
-            bail!("--set highwater.rules: use --rules, which verdicts and findings record");
+        if let Some(origin) = settings.origin(controller::internal::RULES_KEY) {
+            bail!("{origin}: use --rules, which verdicts and findings record");
         }
-        if settings.contains_key(controller::internal::KAFKA_VERSION_KEY) {
-            bail!(
-                "--set highwater.kafka.version: use --kafka-version, which verdicts and findings record"
-            );
+        if let Some(origin) = settings.origin(controller::internal::KAFKA_VERSION_KEY) {
+            bail!("{origin}: use --kafka-version, which verdicts and findings record");
         }
-        Ok(settings.into_iter().collect())
+        Ok(settings)
     }
 }

@@ -226,7 +226,11 @@ impl ExploreArguments {
         let mut options = Options::new(self.command.clone(), cluster);
         options.file = self.file.as_deref().map(read_input).transpose()?;
         let application = &self.application;
-        (options.services, options.settings) = (application.services()?, application.settings()?);
+        options.services = application.services()?;
+        let settings = application.settings()?;
+        options.settings = settings.values;
+        options.config_files.clone_from(&application.settings.config_files);
+        options.keys_from_files = settings.files.into_keys().collect();
         (options.instances, options.workload) =
             (application.instances, application.workload.clone());
         for input in &self.inputs {

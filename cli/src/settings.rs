@@ -1,14 +1,67 @@
-//! Parses `--set` options and validates settings.
+//! Reads the `--set` and `--config-file` options, and validates settings.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail};
-use broker::config::{BrokerConfig, Support, is_sensitive};
+use anyhow::{Context, Result, bail, ensure};
+use broker::config::{BrokerConfig, Support, is_sensitive, merge, read_properties};
+use clap::Args;
 
 /// Config keys and values.
 pub type Settings = BTreeMap<String, String>;
+
+/// The options that configure every node of a cluster.
+#[derive(Debug, Clone, Args)]
+pub struct SettingsArguments {
+    /// Read Kafka configuration keys for every node from this properties file. Use it for passwords,
+    /// because other users can see arguments (repeatable; a later file overrides an earlier one)
+    #[arg(long = "config-file", value_name = "FILE")]
+    pub config_files: Vec<PathBuf>,
+    /// Set a Kafka configuration key on every node, overriding --config-file (repeatable)
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    pub sets: Vec<String>,
+}
+
+/// The result of [`SettingsArguments`].
+pub struct ClusterSettings {
+    pub values: Settings,
+    /// The file of each key whose value is from one.
+    pub files: BTreeMap<String, PathBuf>,
+}
+
+impl SettingsArguments {
+    /// Reads each file once, because it may be a pipe.
+    pub fn read(&self) -> Result<ClusterSettings> {
+        let (mut values, mut files) = (Settings::new(), BTreeMap::new());
+        for path in &self.config_files {
+            let file = read_properties(path).context("--config-file")?;
+            // A failed export of secrets must not start a cluster without authentication.
+            ensure!(
+                !file.is_empty(),
+                "--config-file {}: the file has no keys; add them, or omit the option",
+                path.display()
+            );
+            files.extend(file.keys().map(|key| (key.clone(), path.clone())));
+            values = merge([&values, &file]);
+        }
+        for (key, value) in parse_sets(&self.sets)? {
+            files.remove(&key);
+            values.insert(key, value);
+        }
+        Ok(ClusterSettings { values, files })
+    }
+}
+
+impl ClusterSettings {
+    /// Names the place where `key` is set, if it is.
+    pub fn origin(&self, key: &str) -> Option<String> {
+        match self.files.get(key) {
+            Some(path) => Some(format!("{key} in {}", path.display())),
+            None => self.values.contains_key(key).then(|| format!("--set {key}")),
+        }
+    }
+}
 
 /// Parses `KEY=VALUE` arguments. Errors never quote a value, which may be a secret.
 pub fn parse_sets(sets: &[String]) -> Result<Settings> {
@@ -76,5 +129,22 @@ mod tests {
         assert!(error.to_string().contains("num.partitions"), "{error}");
         let settings = parse_sets(&["a=b=c".into()]).expect("a value may contain '='");
         assert_eq!(settings["a"], "b=c");
+    }
+
+    #[test]
+    fn set_overrides_the_files_and_a_later_file_an_earlier_one() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let [first, second] = ["first", "second"].map(|name| directory.path().join(name));
+        std::fs::write(&first, "a=1\nb=1\nc = 1 \r\n")?;
+        std::fs::write(&second, "a=2\nb=2\n")?;
+        let config_files = vec![first, second.clone()];
+        let arguments = SettingsArguments { config_files, sets: vec!["a=3".into()] };
+        let settings = arguments.read()?;
+        assert_eq!(Vec::from_iter(settings.values.values()), ["3", "2", "1"]);
+        assert_eq!(
+            ["a", "b", "d"].map(|key| settings.origin(key)),
+            [Some("--set a".into()), Some(format!("b in {}", second.display())), None]
+        );
+        Ok(())
     }
 }

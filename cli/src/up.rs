@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -23,17 +23,17 @@ use testkit::real::{ClusterSpec, NodeId, Quorum, RunMode};
 
 use crate::bugs::RulesArgument;
 use crate::output::Stdout;
-use crate::settings::parse_sets;
+use crate::settings::SettingsArguments;
 use crate::{advertise_file, logging, signals};
 
 /// Maps port 9092 to 9404, the customary port of the Prometheus JMX exporter.
 const METRICS_PORT_OFFSET: u16 = 312;
-/// Keys that `up` generates, so `--set` cannot override them.
+/// Keys that `up` generates, so the user cannot set them.
 pub const GENERATED_KEYS: [&str; 6] =
     ["broker.id", "controller.quorum.voters", "log.dir", "log.dirs", "node.id", "process.roles"];
 
 /// Options that configure the nodes that `up` starts itself.
-const LOCAL_OPTIONS: [&str; 11] = [
+const LOCAL_OPTIONS: [&str; 12] = [
     "preset",
     "rules",
     "kafka_version",
@@ -43,6 +43,7 @@ const LOCAL_OPTIONS: [&str; 11] = [
     "advertise",
     "advertise_file",
     "racks",
+    "config_files",
     "sets",
     "processes",
 ];
@@ -69,7 +70,7 @@ pub struct UpArguments {
     #[arg(long, default_value_t = 9092)]
     port: u16,
     /// Metrics port of the first node, one port per node; 0 disables metrics (default: --port + 312,
-    /// or free ports with --port 0)
+    /// or free ports with --port 0; none with authentication or an authorizer)
     #[arg(long, value_name = "PORT")]
     metrics_port: Option<u16>,
     /// Interface of the client and metrics ports; use 0.0.0.0 in a container.
@@ -91,9 +92,8 @@ pub struct UpArguments {
     /// node's rack.
     #[arg(long, value_delimiter = ',', value_name = "A,B,C")]
     racks: Vec<String>,
-    /// Set a Kafka configuration key on every node (repeatable)
-    #[arg(long = "set", value_name = "KEY=VALUE")]
-    sets: Vec<String>,
+    #[command(flatten)]
+    settings: SettingsArguments,
     /// Run each node as a child process.
     #[arg(long)]
     processes: bool,
@@ -102,7 +102,8 @@ pub struct UpArguments {
     check: bool,
     /// Enable the HTTP API for cluster inspection and fault injection, on 127.0.0.1:9080 unless an
     /// address or a loopback port is given. 0 picks a free port. To require a token, set
-    /// HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE.
+    /// HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE. Otherwise, a cluster with
+    /// authentication or an authorizer generates one.
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = DEFAULT_ADDRESS)]
     control: Option<String>,
     /// Follow the cluster live in a browser. Implies --control, and shares its address.
@@ -147,6 +148,8 @@ pub fn run(arguments: &UpArguments) -> Result<()> {
         pids: Map::new(),
         warnings: Vec::new(),
         violations: None,
+        token: None,
+        lab: None,
     };
     foreground::run(&spec, arguments.control(), &stop, &mut console)
 }
@@ -171,24 +174,27 @@ impl UpArguments {
         let ids = Topology::dedicated(self.brokers, controllers).node_ids();
         check_racks(&self.racks, &ids).map_err(|problem| anyhow::anyhow!("--racks: {problem}"))?;
         let mut spec = ClusterSpec::default();
-        spec.settings = parse_sets(&self.sets)?;
-        if let Some(key) = GENERATED_KEYS.iter().find(|key| spec.settings.contains_key(**key)) {
-            bail!("--set {key}: `up` generates this key for each node; use `serve` to set it");
+        let settings = self.settings.read()?;
+        if let Some(origin) = GENERATED_KEYS.iter().find_map(|key| settings.origin(key)) {
+            bail!("{origin}: `up` generates this key for each node; use `serve` to set it");
         }
+        spec.settings.clone_from(&settings.values);
         if let Some(rules) = self.rules.selected {
-            let previous = spec.settings.insert(RULES_KEY.to_owned(), rules.to_string());
-            ensure!(previous.is_none(), "--rules and --set {RULES_KEY} do the same; remove one");
+            if let Some(origin) = settings.origin(RULES_KEY) {
+                bail!("--rules and {origin} do the same; remove one");
+            }
+            spec.settings.insert(RULES_KEY.to_owned(), rules.to_string());
         }
         if let Some(version) = self.kafka_version {
-            let previous = spec.settings.insert(KAFKA_VERSION_KEY.to_owned(), version.to_string());
-            ensure!(
-                previous.is_none(),
-                "--kafka-version and --set {KAFKA_VERSION_KEY} do the same; remove one"
-            );
+            if let Some(origin) = settings.origin(KAFKA_VERSION_KEY) {
+                bail!("--kafka-version and {origin} do the same; remove one");
+            }
+            spec.settings.insert(KAFKA_VERSION_KEY.to_owned(), version.to_string());
         }
         if !spec.settings.contains_key("highwater.metrics.listener") && self.metrics_port != Some(0)
         {
             spec.metrics = true;
+            spec.metrics_by_default = self.metrics_port.is_none();
             if self.port != 0 || self.metrics_port.is_some() {
                 spec.first_metrics_port = Some(self.first_metrics_port(nodes)?);
             }
@@ -248,6 +254,10 @@ struct Console<'a> {
     warnings: Vec<String>,
     /// Where `--check` reports to the lab.
     violations: Option<mpsc::Sender<Violation>>,
+    /// The token that the cluster has generated. One that the user has chosen is never printed.
+    token: Option<ControlToken>,
+    /// The lab's address, once the cluster is ready.
+    lab: Option<SocketAddr>,
 }
 
 impl Observer for Console<'_> {
@@ -278,10 +288,26 @@ impl Observer for Console<'_> {
         lab::host::live_site(cluster, violations).map(Some)
     }
 
+    fn token_generated(&mut self, token: &ControlToken, file: Option<&Path>) {
+        let place = file.map_or(String::new(), |file| format!("; it is in {}", file.display()));
+        report(&format!(
+            "the cluster has authentication or an authorizer, so the control API requires a \
+             token{place}"
+        ));
+        self.token = Some(token.clone());
+        if let Some(address) = self.lab
+            && !self.arguments.json
+        {
+            // The earlier URL has stopped working. A closed standard output must not stop the cluster.
+            let _ = writeln!(Stdout, "ready lab={}", lab_url(address, Some(token)));
+        }
+    }
+
     fn ready(&mut self, ready: &Ready<'_>) -> Result<()> {
         let bootstrap = ready.brokers.join(",");
         let mut text = format!("ready bootstrap={bootstrap}\n");
-        let lab = ready.control.filter(|_| self.arguments.lab).map(lab_url);
+        self.lab = ready.control.filter(|_| self.arguments.lab);
+        let lab = self.lab.map(|address| lab_url(address, self.token.as_ref()));
         if let Some(url) = &lab {
             text += &format!("ready lab={url}\n");
         }
@@ -295,6 +321,7 @@ impl Observer for Console<'_> {
             let line = json!({
                 "bootstrap": bootstrap,
                 "control": ready.control.map(|address| address.to_string()),
+                "token": self.token.as_ref().map(ControlToken::expose),
                 "lab": lab,
                 "metrics": ready.metrics_urls,
                 "data_dir": ready.data_dir.to_string_lossy(),
@@ -346,11 +373,14 @@ impl Observer for Console<'_> {
 }
 
 /// A browser cannot open the wildcard address.
-fn lab_url(mut address: SocketAddr) -> String {
+fn lab_url(mut address: SocketAddr, token: Option<&ControlToken>) -> String {
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
-    format!("http://{address}")
+    match token {
+        Some(token) => format!("http://{address}/?token={}", token.expose()),
+        None => format!("http://{address}"),
+    }
 }
 
 fn report(message: &str) {

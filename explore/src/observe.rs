@@ -415,7 +415,7 @@ fn usable<'a>(
                 format!("failed ({status}) before it connected")
             });
             let help = options.port.map_or(ADDRESS_HELP.to_owned(), |port| {
-                format!("The first broker listens on 127.0.0.1:{port}, without TLS or SASL unless --set adds them.")
+                format!("The first broker listens on 127.0.0.1:{port}, without TLS or SASL unless --config-file or --set adds them.")
             });
             let name = if status.is_some() { &name } else { "the program" };
             format!(

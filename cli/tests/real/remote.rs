@@ -12,6 +12,7 @@ use testkit::model::Preset;
 use testkit::real::control::ControlClient;
 use testkit::real::free_port_range;
 
+use crate::real::control_api::http;
 use crate::support::process::{Process, highwater, text};
 use crate::support::{BINARY, TIMEOUT, permit, wait_for};
 
@@ -274,6 +275,34 @@ fn a_tier_fault_outlasts_a_nodes_host_but_not_its_supervisor() {
 }
 
 #[test]
+fn a_node_with_an_authorizer_makes_a_running_supervisor_require_a_token() {
+    let _permit = permit::shared();
+    let (ports, data) = (Ports::new(), tempfile::tempdir().unwrap());
+    let voter = format!("controller.quorum.voters=1@{}", ports.address(5));
+    let node = || {
+        let mut node = ports.node(1, data.path());
+        node.args(["--set", &voter]);
+        node
+    };
+    let mut supervisor = ports.supervisor(data.path());
+    let mut up = Process::spawn(supervisor.args(["--brokers", "1", "--lab"]));
+    let open = Process::spawn(&mut node());
+    up.wait_for_output("ready lab=");
+    let anonymous = || http(&ports.address(0), "GET", "/cluster", &[], b"").0;
+    assert_eq!(anonymous(), 200);
+    open.interrupt();
+
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let sets = ["--set", authorizer, "--set", "super.users=User:ANONYMOUS"];
+    let _restricted = Process::spawn(node().args(sets));
+    up.wait_for_output(&format!("ready lab=http://{}/?token=", ports.address(0)));
+    assert_eq!(anonymous(), 401);
+    wait_for("the owner to see the node", || ports.run(&["describe"]).contains("running"));
+    up.interrupt();
+}
+
+#[test]
 fn a_node_that_does_not_fit_exits_with_the_cause() {
     let _permit = permit::shared();
     let (ports, data) = (Ports::new(), tempfile::tempdir().unwrap());
@@ -303,4 +332,30 @@ fn a_node_that_does_not_fit_exits_with_the_cause() {
     BufReader::new(stream).read_line(&mut response).unwrap();
     assert!(response.contains("the node has version 0 of the supervisor protocol"), "{response}");
     up.interrupt();
+}
+
+#[test]
+fn with_an_authorizer_nodes_log_in_to_the_controllers_through_their_proxies() {
+    let _permit = permit::heavy();
+    let (ports, data) = (Ports::new(), tempfile::tempdir().unwrap());
+    let _nodes = [1, 2, 3].map(|id| {
+        let mut command = ports.node(id, data.path());
+        for setting in [
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users=User:node",
+            "listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT,C:SASL_PLAINTEXT",
+            "sasl.mechanism.controller.protocol=PLAIN",
+            "sasl.enabled.mechanisms=PLAIN",
+            "listener.name.c.plain.sasl.jaas.config=PlainLoginModule required username=node \
+             password=secret user_node=secret;",
+        ] {
+            command.args(["--set", setting]);
+        }
+        Process::spawn(&mut command)
+    });
+    let _up = ports.ready_supervisor(data.path());
+    wait_for("three live brokers", || {
+        let client = Client::connect(&ports.address(3), TIMEOUT);
+        client.and_then(|mut client| client.metadata()).is_ok_and(|all| all.brokers.len() == 3)
+    });
 }

@@ -240,7 +240,6 @@ fn a_search_runs_on_a_cluster_with_sasl_and_tls() {
          PlainLoginModule required username=\"a\" password=\"hunter2\";",
         certificates.text("ours.pem")
     );
-    let project = Project::new(&[("login", &login)]);
     let settings = [
         "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:PLAINTEXT",
         "ssl.keystore.type=PEM",
@@ -249,8 +248,8 @@ fn a_search_runs_on_a_cluster_with_sasl_and_tls() {
         r#"listener.name.plaintext.plain.sasl.jaas.config=PlainLoginModule required user_a="hunter2";"#,
     ];
     let script = r#"echo a | "$0" produce --bootstrap-server {bootstrap} --topic out --command-config login"#;
-    let mut command = project.command("explore --runs 1 --jobs 1", None);
-    command.args(settings.iter().flat_map(|setting| ["--set", setting]));
+    let project = Project::new(&[("login", &login), ("nodes", &settings.join("\n"))]);
+    let mut command = project.command("explore --runs 1 --jobs 1 --config-file nodes", None);
     command.args(load::timeout_options());
     let output = command.args(["--", "sh", "-c", script, BINARY]).output().expect("highwater runs");
     let printed = text(&output.stdout) + &text(&output.stderr);

@@ -49,7 +49,10 @@ function connect() {
 async function post(request) {
   let response, text;
   try {
-    const headers = { "Content-Type": "application/json" };
+    // `highwater up --lab` prints a URL with the token that it has generated.
+    const token = new URLSearchParams(location.search).get("token");
+    const headers = new Headers({ "Content-Type": "application/json" });
+    if (token) headers.set("Authorization", `Bearer ${token}`);
     response = await fetch("api", { method: "POST", headers, body: JSON.stringify(request) });
     text = await response.text();
   } catch {

@@ -72,6 +72,31 @@ test("a live leader is killed while kcat produces", async ({ lab, page }) => {
   }
 });
 
+test("a cluster with ACLs opens with its printed URL or its token", async ({ browser }) => {
+  const authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+  const settings = [`authorizer.class.name=${authorizer}`, "super.users=User:ANONYMOUS"];
+  const sets = settings.map((setting) => `--set=${setting}`);
+  const cluster = await serve("up", "--lab", "--brokers=1", ...sets);
+  const { origin, searchParams } = new URL(cluster.url);
+  const httpCredentials = { username: "anyone", password: searchParams.get("token") };
+  try {
+    for (const [url, options, text] of [
+      [cluster.url, {}, "Live cluster"],
+      [origin, { httpCredentials }, "Live cluster"],
+      [origin, {}, "open the URL that `highwater up` has printed"],
+    ]) {
+      const page = await browser.newPage(options);
+      await page.goto(url);
+      await expect(page.locator("#app")).toContainText(text);
+      await page.reload();
+      await expect(page.locator("#app")).toContainText(text);
+      await page.close();
+    }
+  } finally {
+    await cluster.stop();
+  }
+});
+
 test("an offline file works without a network", async ({ lab, page, context }, info) => {
   const [source, trace, file] = ["lost.yaml", "lost.jsonl", "lost.html"].map((name) =>
     info.outputPath(name),

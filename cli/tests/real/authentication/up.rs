@@ -70,7 +70,7 @@ fn inject_faults(up: &Up, security: &ClientSecurity) -> Client {
 fn stop(up: Process) {
     let output = up.output();
     assert!(["no effect", "hush", "VIOLATION"].iter().all(|it| !output.contains(it)), "{output}");
-    assert!(output.contains("set HIGHWATER_CONTROL_TOKEN"), "{output}");
+    assert!(output.contains("the control API requires a token"), "{output}");
     up.interrupt();
 }
 

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use ureq::http::{Method, Request, StatusCode};
 
-use super::{ControlToken, TokenError};
+use super::{ControlToken, TokenError, token_files};
 
 /// The server's own limit, which leaves time for the longest wait.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -31,11 +31,16 @@ pub struct ControlClient {
 
 impl ControlClient {
     /// Creates a client for `HOST:PORT`, a bare port on loopback, or the lab's URL. It sends the
-    /// token of [`ControlToken::from_env`], if there is one.
+    /// token in that URL, or else that of [`ControlToken::from_env`], or else the one that this user's
+    /// cluster at the address has generated.
     pub fn new(address: &str) -> Self {
-        let address = address.trim_start_matches("http://").trim_end_matches('/');
-        let (agent, token) = (crate::http::agent(TIMEOUT), ControlToken::from_env());
-        Self { address: super::expand_address(address), agent, token }
+        let url = address.trim_start_matches("http://").split('#').next().unwrap_or_default();
+        let (address, token) = match url.split_once("?token=") {
+            Some((address, token)) => (address, token.parse().map(Some)),
+            None => (url, ControlToken::from_env()),
+        };
+        let address = super::expand_address(address.trim_end_matches('/'));
+        Self { address, agent: crate::http::agent(TIMEOUT), token }
     }
 
     /// Sends this token instead of the one in the environment.
@@ -57,7 +62,8 @@ impl ControlClient {
     fn send(&self, method: Method, path: &str, body: &str) -> Result<Value> {
         let address = &self.address;
         let mut request = Request::builder();
-        if let Some(token) = self.token.clone()? {
+        // A generated token changes when its cluster restarts, so it is read for each request.
+        if let Some(token) = self.token.clone()?.or_else(|| token_files::read(address)) {
             request = request.header("authorization", token.authorization());
         }
         let request = request

@@ -5,6 +5,7 @@
 //! host name, and any POST that is not `application/json`. `GET /openapi.json` describes the
 //! operations.
 
+mod access;
 mod client;
 mod compat;
 mod error;
@@ -16,12 +17,15 @@ mod responses;
 mod server;
 mod site;
 mod token;
+mod token_files;
 
+pub(crate) use access::{Access, restricts_clients};
 pub use client::ControlClient;
 pub(crate) use server::{ControlServer, bind};
 #[doc(hidden)]
 pub use site::{Site, SiteApi, SiteFiles, SiteServer};
 pub use token::{ControlToken, TokenError};
+pub(crate) use token_files::TokenFiles;
 
 /// The default address of the control API.
 pub const DEFAULT_ADDRESS: &str = "127.0.0.1:9080";

@@ -59,8 +59,8 @@ pub(super) fn document() -> Value {
             "securitySchemes": { "token": {
                 "type": "http",
                 "scheme": "bearer",
-                "description": "Required if the cluster was started with HIGHWATER_CONTROL_TOKEN \
-                    or HIGHWATER_CONTROL_TOKEN_FILE.",
+                "description": "Required if the cluster has authentication or an authorizer, or was \
+                    started with HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE.",
             } },
         },
         // The empty alternative makes the token optional.

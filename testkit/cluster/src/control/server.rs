@@ -22,7 +22,7 @@ use super::error::ApiError;
 use super::operations::{self, Api, ApiResult, Operation};
 use super::requests::{ApiRequest, fault_id, unknown_path};
 use super::token::{FILE_VARIABLE, TOKEN_VARIABLE};
-use super::{ControlToken, DEFAULT_ADDRESS, Site, expand_address};
+use super::{Access, DEFAULT_ADDRESS, Site, expand_address};
 use crate::Cluster;
 use crate::thread::{listen_on, single_worker_runtime};
 
@@ -62,15 +62,12 @@ impl ControlServer {
         let faults = cluster.lock().faults()?.clone();
         let engine = cluster.lock().engine().clone();
         let router = router(&Arc::new(Api { cluster: cluster.clone(), faults, engine }));
-        let token = cluster.lock().plan.spec.control_token.clone();
-        let mut router = match token.clone() {
-            Some(token) => router.layer(from_fn_with_state(token, require_token)),
-            None => router,
-        };
+        let access = cluster.lock().plan.access.clone();
+        let mut router = router.layer(from_fn_with_state(access.clone(), require_token));
         // A browser sends the token only to the host that it was entered for.
-        let hosts = token.is_none().then_some(hosts);
+        let hosts = access.required().is_none().then_some(hosts);
         if let Some(site) = site {
-            router = site.router(token).fallback_service(router);
+            router = site.router(access).fallback_service(router);
         }
         Self::serve(listener, router, hosts, MAX_CONNECTIONS)
     }
@@ -134,11 +131,8 @@ async fn refuse(request: Request, status: StatusCode, message: String) -> ApiErr
 }
 
 /// Runs before routing, so that no route can be added without it.
-async fn require_token(
-    State(token): State<ControlToken>,
-    request: Request,
-    next: Next,
-) -> Response {
+async fn require_token(State(access): State<Access>, request: Request, next: Next) -> Response {
+    let Some(token) = access.required() else { return next.run(request).await };
     let problem = match request.headers().get(AUTHORIZATION) {
         Some(header) if token.authorizes(header.as_bytes()) => None,
         Some(_) => Some("the token is wrong"),
@@ -147,7 +141,8 @@ async fn require_token(
     let Some(problem) = problem else { return next.run(request).await };
     let message = format!(
         "{problem}; send the cluster's token as `Authorization: Bearer TOKEN`, or set \
-         {TOKEN_VARIABLE} or {FILE_VARIABLE} for Highwater's own clients"
+         {TOKEN_VARIABLE} or {FILE_VARIABLE} for Highwater's own clients. If the cluster has \
+         generated its token, the output of `highwater up` says where that is"
     );
     let error = refuse(request, StatusCode::UNAUTHORIZED, message).await;
     ([(WWW_AUTHENTICATE, "Bearer")], error).into_response()

@@ -2,6 +2,9 @@
 //!
 //! Unlike the control API, a site accepts requests from its own page. DNS rebinding makes a foreign
 //! page look like its own, so it relies on the server's check of the `Host` header.
+//!
+//! Only the API requires the cluster's token. The files are the same for everyone, and the page needs
+//! its scripts before it can send the token in its URL.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -21,7 +24,7 @@ use broker::http_server::AllowedHosts;
 use bytes::Bytes;
 use tokio::sync::Mutex;
 
-use super::ControlToken;
+use super::Access;
 use super::error::ApiError;
 use super::server::{ControlServer, json_response, read_body, require_json};
 
@@ -95,14 +98,14 @@ impl Site {
     /// The server's thread cannot be started, or the socket has failed.
     pub fn serve(self, listener: std::net::TcpListener) -> Result<SiteServer> {
         let hosts = Some(AllowedHosts::default());
-        SiteServer::start(listener, self.router(None), hosts)
+        SiteServer::start(listener, self.router(Access::default()), hosts)
     }
 
     /// The site's routes.
-    pub(super) fn router(self, token: Option<ControlToken>) -> Router {
+    pub(super) fn router(self, access: Access) -> Router {
         let Site { files, policy, api, max_request_bytes } = self;
         let api = Arc::new(Mutex::new(api));
-        let routes = Arc::new(Routes { files, api, max_request_bytes, token });
+        let routes = Arc::new(Routes { files, api, max_request_bytes, access });
         let route = any(async move |request: Request| {
             let mut response = routes.respond(request).await.into_response();
             let headers: [(HeaderName, &'static str); 4] = [
@@ -126,7 +129,7 @@ struct Routes {
     /// Requests wait for this lock before they take a thread, so abandoned ones cost nothing.
     api: Arc<Mutex<SiteApi>>,
     max_request_bytes: usize,
-    token: Option<ControlToken>,
+    access: Access,
 }
 
 impl Routes {
@@ -163,14 +166,19 @@ impl Routes {
             return Some(forbidden("requests from other web pages are not allowed".to_owned()));
         }
         let credentials = headers.get(AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
-        if self.token.as_ref().is_some_and(|token| !token.authorizes_browser(credentials)) {
-            let message = "enter the cluster's control token as the password, with any user name";
+        let is_api = request.uri().path() == API_PATH;
+        if is_api
+            && let Some(token) = self.access.required()
+            && !token.authorizes_browser(credentials)
+        {
+            let message = "open the URL that `highwater up` has printed, or enter the cluster's \
+                           control token as the password, with any user name";
             let error = ApiError::new(StatusCode::UNAUTHORIZED, message);
             return Some(
                 ([(WWW_AUTHENTICATE, "Basic realm=\"Highwater\"")], error).into_response(),
             );
         }
-        let allowed = if request.uri().path() == API_PATH { "POST" } else { "GET, HEAD" };
+        let allowed = if is_api { "POST" } else { "GET, HEAD" };
         let is_read = method == Method::GET || method == Method::HEAD;
         if !(if allowed == "POST" { method == Method::POST } else { is_read }) {
             let message = format!("{method} is not allowed on this path; use {allowed}");
@@ -199,7 +207,7 @@ mod tests {
         let listener = crate::control::bind("0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let hosts = token.is_none().then(|| AllowedHosts::new(["kafka.example:9080".to_owned()]));
-        let router = site().router(token.map(|token| token.parse().unwrap()));
+        let router = site().router(Access::new(token.map(|token| token.parse().unwrap())));
         let server = SiteServer::start(listener, router, hosts).unwrap();
         move |line, headers, body| {
             let (_server, length) = (&server, body.len());
@@ -249,7 +257,9 @@ mod tests {
     #[test]
     fn a_token_is_accepted_as_a_password_at_any_host_name() {
         let send = client(Some("s3cret"));
-        let challenge = send("GET /", "Host: other.example", "");
+        assert_eq!(send("GET /", "Host: other.example", "").body, "page");
+        let challenge = send("POST /api", "Host: other.example", "a");
+        assert_eq!(challenge.status, 401);
         assert!(challenge.headers["www-authenticate"].starts_with("Basic"));
         // The passwords are "s3cret" and "s3cre".
         for (credentials, status) in

@@ -1,4 +1,4 @@
-//! The control API's optional bearer token.
+//! The control API's bearer token.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -41,6 +41,15 @@ impl ControlToken {
         Self::from_either(std::env::var_os(TOKEN_VARIABLE), file.as_deref())
     }
 
+    pub(super) fn random() -> Self {
+        Self(crate::agent::new_token())
+    }
+
+    /// The secret itself.
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+
     fn from_either(
         token: Option<OsString>,
         file: Option<&Path>,
@@ -58,7 +67,7 @@ impl ControlToken {
         parsed.map(Some).map_err(|error| TokenError(format!("{variable}: {error}")))
     }
 
-    fn read(path: &Path) -> Result<Self, TokenError> {
+    pub(super) fn read(path: &Path) -> Result<Self, TokenError> {
         let mut bytes = Vec::new();
         // The path is not quoted, because it may be a token that was put in the wrong variable.
         std::fs::File::open(path)

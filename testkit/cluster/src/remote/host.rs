@@ -15,7 +15,7 @@ use super::relay::Relay;
 use super::routes::{registration, reroute};
 use super::session::{Event, Reporter, Sessions};
 use super::{Command, Hello, PROTOCOL_VERSION, SILENCE};
-use crate::control::ControlToken;
+use crate::control::{ControlToken, restricts_clients};
 use crate::foreground::should_stop;
 use crate::runtime::shut_down_runtime;
 use crate::supervisor::STOP_TIMEOUT;
@@ -44,6 +44,7 @@ pub fn serve(
     let hello = Hello {
         authorization: ControlToken::from_env()?.map(|token| token.authorization()),
         version: PROTOCOL_VERSION,
+        restricts_clients: restricts_clients(config),
         registration: registration(config).context("--supervisor")?,
     };
     let hello = encode(&hello).map_err(anyhow::Error::msg)?;

@@ -33,7 +33,7 @@ pub use host::serve;
 pub(crate) use nodes::RemoteServer;
 
 /// Changes whenever the messages do. Version 0 did not send it.
-const PROTOCOL_VERSION: u32 = 1;
+const PROTOCOL_VERSION: u32 = 2;
 /// The request that carries a [`Heartbeat`]. The response has the ids of exhausted client faults.
 const HEARTBEAT: &str = "heartbeat";
 /// The request that follows the last message of a node's agent link.
@@ -56,6 +56,9 @@ struct Hello {
     authorization: Option<String>,
     #[serde(default)]
     version: u32,
+    /// Whether the node authenticates or authorizes its clients, so that the control API needs a token.
+    #[serde(default)]
+    restricts_clients: bool,
     /// A supervisor of version 0 misses this field, and so reports the mismatch too.
     #[serde(rename = "member", alias = "registration")]
     registration: Registration,

@@ -28,7 +28,7 @@ use super::{
     SILENCE, SupervisorId, no_disk_access,
 };
 use crate::agent::Agents;
-use crate::control::ControlToken;
+use crate::control::Access;
 use crate::driver::rejected;
 use crate::plan::{NodeLayout, Plan};
 use crate::proxy::LinkCounts;
@@ -73,7 +73,7 @@ impl Member {
 struct Shared {
     id: SupervisorId,
     expected: Vec<NodeLayout>,
-    token: Option<ControlToken>,
+    access: Access,
     faults: Faults,
     agents: Agents,
     members: Mutex<BTreeMap<NodeId, Member>>,
@@ -119,7 +119,7 @@ impl Plan {
         let nodes = RemoteNodes(Arc::new(Shared {
             id: rand::random(),
             expected: self.nodes.clone(),
-            token: self.spec.control_token.clone(),
+            access: self.access.clone(),
             faults: proxy.faults().clone(),
             agents,
             members: Mutex::default(),
@@ -282,10 +282,10 @@ impl RemoteNodes {
     }
 
     fn admit(&self, hello: Hello) -> Result<Registration> {
-        let Hello { authorization, version, registration } = hello;
+        let Hello { authorization, version, restricts_clients, registration } = hello;
         let authorization = authorization.unwrap_or_default();
         ensure!(
-            self.0.token.as_ref().is_none_or(|token| token.authorizes(authorization.as_bytes())),
+            self.0.access.chosen().is_none_or(|token| token.authorizes(authorization.as_bytes())),
             "the token is missing or wrong; set HIGHWATER_CONTROL_TOKEN as for the supervisor"
         );
         ensure!(
@@ -301,6 +301,9 @@ impl RemoteNodes {
             "node {node} is registered with other addresses; give each node its own id, or \
              restart the supervisor"
         );
+        if restricts_clients {
+            self.0.access.restrict();
+        }
         Ok(registration)
     }
 
