@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"reflect"
 	"slices"
 	"strings"
@@ -23,6 +24,8 @@ type step struct {
 	Perform, Method      map[string]map[string]any
 	Request, Call, Fault []any
 	Connect              *string
+	WithoutToken         bool   `json:"without_token"`
+	HiddenFromPS         string `json:"hidden_from_ps"`
 	LogContains          string `json:"log_contains"`
 	BootstrapServers     int    `json:"bootstrap_servers"`
 	EveryActionHasAType  bool   `json:"every_action_has_a_type"`
@@ -133,7 +136,11 @@ func (s step) run(t *testing.T, cluster *Cluster) (result any, err error) {
 		return callFault(s.Fault)
 	case s.Connect != nil:
 		host, port, _ := strings.Cut(cluster.Control, ":")
-		other, err := Connect(strings.NewReplacer("HOST", host, "PORT", port).Replace(*s.Connect), "s3cret")
+		token := "s3cret"
+		if s.WithoutToken {
+			token = ""
+		}
+		other, err := Connect(strings.NewReplacer("HOST", host, "PORT", port).Replace(*s.Connect), token)
 		if err != nil {
 			return nil, err
 		}
@@ -142,6 +149,13 @@ func (s step) run(t *testing.T, cluster *Cluster) (result any, err error) {
 			t.Errorf("got the address %q and the log %q", other.Control, other.Log())
 		}
 		return nil, other.Heal()
+	case s.HiddenFromPS != "":
+		args, err := exec.Command("ps", "-ww", "-o", "args=", "-p", fmt.Sprint(cluster.PID())).Output()
+		must(t, err)
+		_, file, hasFile := strings.Cut(strings.TrimSpace(string(args)), "--config-file=")
+		if _, err := os.Stat(file); strings.Contains(string(args), s.HiddenFromPS) || !hasFile || err == nil {
+			t.Errorf("want a file that has been removed instead of the secret, in %s", args)
+		}
 	case s.Request != nil:
 		err = cluster.Request(s.Request[0].(string), s.Request[1].(string), append(s.Request, nil)[2], &result)
 	case s.Call != nil:

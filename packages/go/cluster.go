@@ -17,10 +17,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"math"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -54,7 +54,8 @@ type Options struct {
 	// Binary is the highwater binary. The default is HIGHWATER_BIN, or else the one on the PATH.
 	Binary string
 	// Token is a token for the control API to require. The default is that of
-	// HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE.
+	// HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE. Without one, a cluster with
+	// authentication or an authorizer generates its own.
 	Token string
 }
 
@@ -135,6 +136,14 @@ func Launch(options Options) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(options.Config) > 0 {
+		path, err := writeConfigFile(options.Config)
+		if err != nil {
+			return nil, err
+		}
+		defer os.Remove(path)
+		process.Args = append(process.Args, "--config-file="+path)
+	}
 	c := &Cluster{token: token, process: process}
 	if err := c.log.create(); err != nil {
 		return nil, err
@@ -159,11 +168,12 @@ func Launch(options Options) (*Cluster, error) {
 	select {
 	case line := <-firstLine:
 		var ready struct {
-			Bootstrap, Control, Rules string
-			Warnings                  []string
+			Bootstrap, Control, Rules, Token string
+			Warnings                         []string
 		}
 		if json.Unmarshal(line, &ready) == nil {
 			c.Bootstrap, c.Control = ready.Bootstrap, ready.Control
+			c.token = cmp.Or(token, ready.Token)
 			c.Rules = cmp.Or(ready.Rules, "highwater")
 			for _, warning := range ready.Warnings {
 				warn(warning)
@@ -178,10 +188,16 @@ func Launch(options Options) (*Cluster, error) {
 	}
 }
 
+var tokenInURL = regexp.MustCompile(`\?token=(\w+)`)
+
 // Connect returns a client of a cluster that was started with `highwater up --control`. The address
-// is HOST:PORT, a port on loopback, or the URL that `up --lab` prints. An empty token means that of
-// the environment, as in [Options]. The result has no Bootstrap or log, and Close does nothing.
+// is HOST:PORT, a port on loopback, or the URL that `up --lab` prints. An empty token means that in
+// the URL, or else that of the environment, as in [Options], or else the one that this user's cluster
+// has generated. The result has no Bootstrap or log, and Close does nothing.
 func Connect(address, token string) (*Cluster, error) {
+	if match := tokenInURL.FindStringSubmatch(address); match != nil {
+		token = cmp.Or(token, match[1])
+	}
 	address = strings.TrimPrefix(strings.TrimSpace(address), "http://")
 	if address == "" || strings.Contains(address, "://") {
 		return nil, errors.New("the control API's address must be HOST:PORT, a port or an http:// URL")
@@ -225,9 +241,6 @@ func command(options Options) (*exec.Cmd, string, error) {
 	if !options.NoPreset {
 		args = append(args, "--preset=fast")
 	}
-	for _, key := range slices.Sorted(maps.Keys(options.Config)) {
-		args = append(args, "--set="+key+"="+options.Config[key])
-	}
 	process := exec.Command(binary, args...)
 	process.SysProcAttr = detached()
 	process.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool {
@@ -263,6 +276,21 @@ func resolveToken(token string) (string, error) {
 		return "", errors.New("invalid token; use 1 to 1024 ASCII letters, digits or punctuation")
 	}
 	return token, nil
+}
+
+// generatedToken returns the token that this user's cluster at address has generated, if any.
+func generatedToken(address string) string {
+	state := os.Getenv("XDG_STATE_HOME")
+	if state == "" {
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return ""
+		}
+		state = filepath.Join(home, ".local/state")
+	}
+	// A cluster that needs no token has no file.
+	token, _ := os.ReadFile(filepath.Join(state, "highwater/tokens", address))
+	return string(token)
 }
 
 // Brokers returns the addresses in Bootstrap, for clients that take a list.

@@ -86,8 +86,13 @@ func (c *Cluster) Request(method, path string, body, result any) error {
 		return err
 	}
 	request.Header.Set("Content-Type", "application/json")
-	if c.token != "" {
-		request.Header.Set("Authorization", "Bearer "+c.token)
+	token := c.token
+	if token == "" {
+		// A generated token changes when its cluster restarts, so it is read for each request.
+		token = generatedToken(c.Control)
+	}
+	if token != "" {
+		request.Header.Set("Authorization", "Bearer "+token)
 	}
 	response, err := client.Do(request)
 	if err != nil {

@@ -3,6 +3,7 @@
 import json
 import os
 import socket
+import subprocess
 import warnings
 from dataclasses import asdict, is_dataclass
 from pathlib import Path
@@ -49,7 +50,8 @@ def run(cluster: Cluster, step: dict[str, Any], faults: list[ClientFault]) -> ob
             faults[-1].remove(discard=end == "discard")
         case {"connect": address}:
             host, port = cluster.control.split(":")
-            control = Control(address.replace("HOST", host).replace("PORT", port), token="s3cret")
+            token = None if step.get("without_token") else "s3cret"
+            control = Control(address.replace("HOST", host).replace("PORT", port), token=token)
             assert control.control == cluster.control
             control.heal()
         case {"perform": action}:
@@ -59,6 +61,11 @@ def run(cluster: Cluster, step: dict[str, Any], faults: list[ClientFault]) -> ob
             return cluster.request(*arguments)
         case {"call": [method, *arguments]}:
             return getattr(cluster, method)(*arguments)
+        case {"hidden_from_ps": secret}:
+            ps = ["ps", "-ww", "-o", "args=", "-p", str(cluster.pid)]
+            arguments = subprocess.check_output(ps, text=True).strip()
+            _, file = arguments.split("--config-file=")
+            assert secret not in arguments and not Path(file).exists()
         case {"log_contains": text}:
             assert text in cluster.log
         case {"bootstrap_servers": count}:

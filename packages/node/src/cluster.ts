@@ -3,6 +3,7 @@
 
 import { type Config, argumentList, checkOptions, configText } from "./arguments";
 import { findBinary } from "./binary";
+import { withConfigFile } from "./config-file";
 import { Control } from "./control";
 import { HighwaterError } from "./errors";
 import { type Addresses, ClusterProcess } from "./process";
@@ -25,7 +26,7 @@ export interface ClusterOptions {
   args?: readonly string[];
   /** The `highwater` binary. The default is HIGHWATER_BIN, or else the bundled one. */
   binary?: string;
-  /** A token for the control API to require. */
+  /** A token for the control API to require. Without one, a secured cluster generates its own. */
   token?: string;
 }
 
@@ -61,16 +62,17 @@ export class Cluster extends Control {
     const config = configText(options.config);
     const command = ["up", "--port=0", "--control=0", "--json", "--while-stdin"];
     command.push(`--brokers=${brokers}`, ...args, ...(preset ? [`--preset=${preset}`] : []));
-    command.push(...Object.entries(config).map(([key, value]) => `--set=${key}=${value}`));
     if (options.rules) command.push(`--rules=${options.rules}`);
     if (options.kafkaVersion) command.push(`--kafka-version=${options.kafkaVersion}`);
     for (const rack of argumentList(options.racks ?? [], "racks")) command.push(`--racks=${rack}`);
     const binary = findBinary(options.binary);
     const token = resolveToken(options.token);
-    const child = new ClusterProcess(binary, command, token);
-    const ready = await child.ready();
+    const { child, ready } = await withConfigFile(config, async (configOptions) => {
+      const child = new ClusterProcess(binary, [...command, ...configOptions], token);
+      return { child, ready: await child.ready() };
+    });
     for (const warning of ready.warnings ?? []) process.emitWarning(warning, "HighwaterWarning");
-    return new Cluster(child, ready, token);
+    return new Cluster(child, ready, token ?? ready.token ?? undefined);
   }
 
   private constructor(child: ClusterProcess, addresses: Addresses, token: string | undefined) {

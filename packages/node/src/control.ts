@@ -15,7 +15,7 @@ import {
 import { ControlError, HighwaterError } from "./errors";
 import { InjectedFault } from "./fault";
 import type { Outcome, Snapshot, StoredRecord } from "./outcome";
-import { resolveToken } from "./token";
+import { generatedToken, resolveToken, tokenInUrl } from "./token";
 
 // The server has its own timeouts, which report the cluster's state. This one is a last resort.
 const TIMEOUT_MS = 180_000;
@@ -38,21 +38,24 @@ export class Control {
 
   /**
    * `address` is `HOST:PORT`, a port on loopback, or the URL that `up --lab` prints. The default
-   * token is that of HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE.
+   * token is that in the URL, or else that of HIGHWATER_CONTROL_TOKEN or
+   * HIGHWATER_CONTROL_TOKEN_FILE, or else the one that this user's cluster has generated.
    */
   constructor(address: string | number | URL, options: { token?: string } = {}) {
     checkOptions("Control", options, ["token"]);
     this.control = hostAndPort(address);
-    this.#token = resolveToken(options.token);
+    this.#token = resolveToken(options.token ?? tokenInUrl(address));
   }
 
   /** Sends any request and returns the decoded response; see `GET /openapi.json`. */
   async request<Result = unknown>(method: string, path: string, body?: unknown): Promise<Result> {
     const data = body === undefined ? "" : JSON.stringify(body);
+    // A generated token changes when its cluster restarts, so it is read for each request.
+    const token = this.#token ?? generatedToken(this.control);
     const headers = {
       "Content-Type": "application/json",
       "Content-Length": Buffer.byteLength(data),
-      ...(this.#token && { Authorization: `Bearer ${this.#token}` }),
+      ...(token && { Authorization: `Bearer ${token}` }),
     };
     // Without the global agent, no proxy applies and no connection stays open.
     const options = {

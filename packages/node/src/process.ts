@@ -17,6 +17,8 @@ const STOP_TIMEOUT_MS = 40_000;
 export interface Addresses {
   bootstrap: string;
   control: string;
+  /** The control API's token, if the cluster has generated it. */
+  token?: string | null;
   rules?: "highwater" | "kafka";
   warnings?: string[];
 }

@@ -1,6 +1,8 @@
 // The token of the control API.
 
 import { readFileSync } from "node:fs";
+import { homedir } from "node:os";
+import { join } from "node:path";
 import { wrongType } from "./arguments";
 import { HighwaterError } from "./errors";
 
@@ -22,4 +24,19 @@ export function resolveToken(token: string | undefined): string | undefined {
     throw new HighwaterError("invalid token; use 1 to 1024 ASCII letters, digits or punctuation");
   }
   return token;
+}
+
+/** Returns the token in the URL that `up --lab` prints, if it has one. */
+export function tokenInUrl(address: string | number | URL): string | undefined {
+  return /\?token=(\w+)/.exec(String(address))?.[1];
+}
+
+/** Returns the token that this user's cluster at `address` has generated, if there is one. */
+export function generatedToken(address: string): string | undefined {
+  try {
+    const state = process.env.XDG_STATE_HOME || join(homedir(), ".local/state");
+    return resolveToken(readFileSync(join(state, "highwater/tokens", address), "utf8"));
+  } catch {
+    return undefined;
+  }
 }

@@ -1,7 +1,8 @@
 // Runs the cases that every language's package must pass. tools/release/test-packages copies the
 // files of this directory into a project that has installed the package.
 
-import { readFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { existsSync, readFileSync } from "node:fs";
 import { connect } from "node:net";
 import { once } from "node:events";
 import * as highwater from "highwater-testkit";
@@ -14,6 +15,8 @@ interface Step {
   /** A method of the last client fault. */
   fault?: [string, number?, number?];
   connect?: string;
+  without_token?: boolean;
+  hidden_from_ps?: string;
   request?: [string, string, unknown?];
   call?: [string, ...unknown[]];
   log_contains?: string;
@@ -71,9 +74,14 @@ async function run(cluster: highwater.Cluster, step: Step): Promise<unknown> {
   if (step.connect !== undefined) {
     const [host, port] = cluster.control.split(":");
     const address = step.connect.replace("HOST", host).replace("PORT", port);
-    const control = new highwater.Control(address, { token: "s3cret" });
+    const control = new highwater.Control(address, step.without_token ? {} : { token: "s3cret" });
     expect(control.control).toBe(cluster.control);
     return control.heal();
+  }
+  if (step.hidden_from_ps) {
+    const args = String(execFileSync("ps", ["-ww", "-o", "args=", "-p", `${cluster.pid}`])).trim();
+    expect(args).not.toContain(step.hidden_from_ps);
+    return expect(args.split("--config-file=").slice(1).map(existsSync)).toEqual([false]);
   }
   if (step.perform) return cluster.perform(step.perform);
   if (step.request) return cluster.request(...step.request);

@@ -8,7 +8,7 @@ import tempfile
 from typing import Any, Self
 
 from ._binary import find_binary
-from ._config import Arguments, Config, argument_list, config_text, warn
+from ._config import Arguments, Config, argument_list, config_options, warn
 from ._control import Control
 from ._http import TOKEN_FILE_VARIABLE, TOKEN_VARIABLE, HighwaterError, resolve_token
 
@@ -34,7 +34,8 @@ class Cluster(Control):
         args: More options for `highwater up`, such as `["--processes"]`.
         binary: The `highwater` binary. The default is HIGHWATER_BIN, then the one in this
             package's wheel, then the one on PATH.
-        token: A token for the control API to require.
+        token: A token for the control API to require. Without one, a cluster with authentication
+            or an authorizer generates its own.
     """
 
     def __init__(
@@ -56,11 +57,25 @@ class Cluster(Control):
         command += [f"--rules={rules}"] if rules else []
         command += [f"--kafka-version={kafka_version}"] if kafka_version else []
         command += [f"--racks={rack}" for rack in argument_list(racks or (), "racks")]
-        command += [f"--set={key}={value}" for key, value in config_text(config).items()]
         environment = dict(os.environ)
         environment.pop(TOKEN_FILE_VARIABLE, None)
         if token := resolve_token(token):
             environment[TOKEN_VARIABLE] = token
+        with config_options(config) as options:
+            ready = self._start(command + options, environment)
+        super().__init__(ready["control"], token=token or ready.get("token"))
+        self.bootstrap: str = ready["bootstrap"]
+        """The value for a client's `bootstrap.servers`."""
+        self.brokers: list[str] = self.bootstrap.split(",")
+        """The same addresses as a list."""
+        self.pid: int = self._process.pid
+        """The id of the cluster's process."""
+        self.rules: str = ready.get("rules", "highwater")
+        """The rules that the cluster follows: "highwater" or "kafka"."""
+        for warning in ready.get("warnings", ()):
+            warn(warning)
+
+    def _start(self, command: list[str], environment: dict[str, str]) -> dict[str, Any]:
         # A pipe that nobody reads would eventually block the cluster.
         self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 (it lives until `close`)
         self._log = ""
@@ -78,21 +93,10 @@ class Cluster(Control):
             self._stderr.close()
             raise HighwaterError(f"cannot run {command[0]}: {error.strerror}") from None
         try:
-            ready = self._wait_until_ready()
+            return self._wait_until_ready()
         except BaseException:
             self.close()
             raise
-        super().__init__(ready["control"], token=token)
-        self.bootstrap: str = ready["bootstrap"]
-        """The value for a client's `bootstrap.servers`."""
-        self.brokers: list[str] = self.bootstrap.split(",")
-        """The same addresses as a list."""
-        self.pid: int = self._process.pid
-        """The id of the cluster's process."""
-        self.rules: str = ready.get("rules", "highwater")
-        """The rules that the cluster follows: "highwater" or "kafka"."""
-        for warning in ready.get("warnings", ()):
-            warn(warning)
 
     def _wait_until_ready(self) -> dict[str, Any]:
         assert self._process.stdout is not None

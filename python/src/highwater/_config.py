@@ -2,9 +2,12 @@
 
 import json
 import os
+import re
+import tempfile
 import traceback
 import warnings
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Generator, Iterable, Mapping, Sequence
+from contextlib import contextmanager
 from typing import TypeAlias
 
 from ._http import HighwaterError
@@ -27,6 +30,24 @@ def config_text(config: Config | None) -> dict[str, str]:
         else _text(key, value)
         for key, value in (config or {}).items()
     }
+
+
+@contextmanager
+def config_options(config: Config | None) -> Generator[list[str]]:
+    """Yields the options that pass `config` in a private file, as other users can see arguments."""
+    lines = [f"{_escape(key)}={_escape(value)}\n" for key, value in config_text(config).items()]
+    if not lines:
+        yield []
+        return
+    with tempfile.NamedTemporaryFile(prefix="highwater-", suffix=".properties") as file:
+        file.write("".join(lines).encode())
+        file.flush()
+        yield [f"--config-file={file.name}"]
+
+
+def _escape(text: str) -> str:
+    """Escapes the characters that have a meaning in a properties file."""
+    return re.sub(r"[\x00- \\=:#!]", lambda match: f"\\u{ord(match[0]):04x}", str(text))
 
 
 def _text(key: str, value: object) -> str:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, fields
 from typing import Any, Literal, TypeAlias
 
 from ._config import Config, config_text, warn
-from ._http import HighwaterError, HttpClient, host_and_port, resolve_token
+from ._http import HighwaterError, HttpClient, host_and_port, resolve_token, token_in_url
 from .actions import Action, ClientFaultAction, Wait
 
 Node: TypeAlias = int | str
@@ -61,12 +61,14 @@ class Control:
 
     `address` is `HOST:PORT`, a port on loopback, or the URL that `up --lab` prints.
     Methods raise `ControlError` with the server's message. Those that take a `Node` return its id.
-    The default `token` is that of HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE.
+    The default `token` is that in the URL, or else that of HIGHWATER_CONTROL_TOKEN or
+    HIGHWATER_CONTROL_TOKEN_FILE, or else the one that this user's cluster has generated.
     """
 
     def __init__(self, address: str | int, *, token: str | None = None) -> None:
         self.control = host_and_port(address)
         """The control API's `host:port`."""
+        token = token_in_url(address) if token is None else token
         self._http = HttpClient(self.control, resolve_token(token))
 
     def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401

@@ -45,6 +45,21 @@ def resolve_token(token: str | None) -> str | None:
     return token.strip()
 
 
+def token_in_url(address: str | int) -> str | None:
+    """Returns the token in the URL that `up --lab` prints, if it has one."""
+    match = re.search(r"\?token=(\w+)", str(address))
+    return match[1] if match else None
+
+
+def _generated_token(address: str) -> str | None:
+    """Returns the token that this user's cluster at `address` has generated, if there is one."""
+    state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    try:
+        return resolve_token(Path(state, "highwater/tokens", address).read_text())
+    except OSError, ValueError:
+        return None
+
+
 def host_and_port(address: str | int) -> str:
     """Reduces the lab's URL to `host:port`, and expands a bare port to a loopback address."""
     text = str(address).strip().removeprefix("http://")
@@ -61,9 +76,14 @@ class HttpClient:
 
     def __init__(self, address: str, token: str | None) -> None:
         self._address = address
-        self._headers = {"Content-Type": "application/json"}
-        if token is not None:
-            self._headers["Authorization"] = f"Bearer {token}"
+        self._token = token
+
+    def _headers(self) -> dict[str, str]:
+        headers = {"Content-Type": "application/json"}
+        # A generated token changes when its cluster restarts, so it is read for each request.
+        if token := self._token or _generated_token(self._address):
+            headers["Authorization"] = f"Bearer {token}"
+        return headers
 
     def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401
         __tracebackhide__ = True
@@ -74,7 +94,7 @@ class HttpClient:
         try:
             connection = http.client.HTTPConnection(self._address, timeout=_TIMEOUT_SECONDS)
             with closing(connection):
-                connection.request(method, path, data, self._headers)
+                connection.request(method, path, data, self._headers())
                 response = connection.getresponse()
                 result = json.load(response)
         except (OSError, ValueError, http.client.HTTPException) as cause:

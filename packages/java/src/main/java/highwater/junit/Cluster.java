@@ -6,6 +6,7 @@ import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
+import java.util.Properties;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 
@@ -21,7 +22,7 @@ public final class Cluster extends Control implements AutoCloseable {
     private final String rules;
 
     private Cluster(ClusterProcess process, Map<?, ?> ready, String token) {
-        super((String) ready.get("control"), token);
+        super((String) ready.get("control"), token != null ? token : (String) ready.get("token"));
         this.process = process;
         bootstrap = (String) ready.get("bootstrap");
         rules = ready.get("rules") instanceof String reported ? reported : "highwater";
@@ -38,7 +39,12 @@ public final class Cluster extends Control implements AutoCloseable {
     static Cluster start(Highwater options) {
         Builder builder = builder().brokers(options.brokers()).preset(options.preset()).args(options.args());
         for (String setting : options.config()) {
-            builder.args("--set=" + setting);
+            String[] pair = setting.split("=", 2);
+            if (pair.length < 2 || pair[0].isBlank()) {
+                // The entry may be a secret.
+                throw new HighwaterException("each entry in the config of @Highwater must be key=value");
+            }
+            builder.config(pair[0].strip(), pair[1]);
         }
         builder.racks(options.racks());
         return builder.rules(options.rules()).kafkaVersion(options.kafkaVersion()).start();
@@ -78,6 +84,7 @@ public final class Cluster extends Control implements AutoCloseable {
     /** The options of {@link Highwater}, and those that do not belong in an annotation. */
     public static final class Builder {
         private final List<String> args = new ArrayList<>();
+        private final Properties config = new Properties();
         private int brokers = 3;
         private String preset = "fast";
         private String rules;
@@ -121,7 +128,8 @@ public final class Cluster extends Control implements AutoCloseable {
          * separated by commas. A key that is unknown or has no effect causes a warning on standard error.
          */
         public Builder config(String key, Object value) {
-            return args("--set=" + key + "=" + text(key, value));
+            config.setProperty(key, text(key, value));
+            return this;
         }
 
         private static String text(String key, Object value) {
@@ -151,7 +159,10 @@ public final class Cluster extends Control implements AutoCloseable {
             return this;
         }
 
-        /** Sets a token for the control API to require. The default comes from the environment. */
+        /**
+         * Sets a token for the control API to require. The default comes from the environment. Without one, a
+         * cluster with authentication or an authorizer generates its own.
+         */
         public Builder token(String token) {
             this.token = token;
             return this;
@@ -173,8 +184,11 @@ public final class Cluster extends Control implements AutoCloseable {
                 command.add("--kafka-version=" + kafkaVersion);
             }
             String required = ControlClient.resolveToken(token);
-            ClusterProcess process = new ClusterProcess(command, required);
-            return new Cluster(process, process.awaitReady(), required);
+            return ConfigFile.with(config, options -> {
+                command.addAll(options);
+                ClusterProcess process = new ClusterProcess(command, required);
+                return new Cluster(process, process.awaitReady(), required);
+            });
         }
     }
 }

@@ -21,10 +21,14 @@ public class Control {
         this(address, null);
     }
 
-    /** A null token means that of HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE. */
+    /**
+     * A null token means that in the URL, or else that of HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE,
+     * or else the one that this user's cluster has generated.
+     */
     public Control(String address, String token) {
         this.address = ControlClient.hostAndPort(address);
-        client = new ControlClient(this.address, ControlClient.resolveToken(token));
+        String given = token != null ? token : ControlClient.tokenInUrl(address);
+        client = new ControlClient(this.address, ControlClient.resolveToken(given));
     }
 
     /** The control API's {@code host:port}. */

@@ -18,6 +18,8 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Map;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 
 final class ControlClient {
     static final String TOKEN_VARIABLE = "HIGHWATER_CONTROL_TOKEN";
@@ -64,6 +66,26 @@ final class ControlClient {
         return token == null ? null : token.strip();
     }
 
+    /** Returns the token in the URL that `up --lab` prints, or null if it has none. */
+    static String tokenInUrl(String address) {
+        Matcher matcher = Pattern.compile("\\?token=(\\w+)").matcher(address);
+        return matcher.find() ? matcher.group(1) : null;
+    }
+
+    /** Returns the token that this user's cluster at the address has generated, or null if there is none. */
+    private String generatedToken() {
+        Map<String, String> variables = System.getenv();
+        String state = variables.getOrDefault("XDG_STATE_HOME", "");
+        if (state.isEmpty()) {
+            state = variables.getOrDefault("HOME", System.getProperty("user.home")) + "/.local/state";
+        }
+        try {
+            return resolveToken(Files.readString(Path.of(state, "highwater/tokens", address)));
+        } catch (IOException absent) {
+            return null;
+        }
+    }
+
     /** Reduces the lab's URL to `host:port`, and expands a bare port to a loopback address. */
     static String hostAndPort(String address) {
         String text = address == null ? "" : address.strip().replaceFirst("^http://", "");
@@ -85,8 +107,10 @@ final class ControlClient {
                 .timeout(TIMEOUT)
                 .header("Content-Type", "application/json")
                 .method(method, body == null ? BodyPublishers.noBody() : BodyPublishers.ofString(GSON.toJson(body)));
-        if (token != null) {
-            request.header("Authorization", "Bearer " + token);
+        // A generated token changes when its cluster restarts, so it is read for each request.
+        String bearer = token != null ? token : generatedToken();
+        if (bearer != null) {
+            request.header("Authorization", "Bearer " + bearer);
         }
         try {
             HttpResponse<String> response = HTTP.send(request.build(), BodyHandlers.ofString(UTF_8));

@@ -146,9 +146,14 @@ class CasesTest {
             return callFault(call);
         } else if (step.get("connect") instanceof String address) {
             String[] parts = cluster.control().split(":");
-            Control control = new Control(address.replace("HOST", parts[0]).replace("PORT", parts[1]), "s3cret");
+            String token = step.containsKey("without_token") ? null : "s3cret";
+            Control control = new Control(address.replace("HOST", parts[0]).replace("PORT", parts[1]), token);
             assertEquals(cluster.control(), control.control());
             control.heal();
+        } else if (step.get("hidden_from_ps") instanceof String secret) {
+            String arguments = ProcessHandle.of(cluster.pid()).flatMap(it -> it.info().commandLine()).orElseThrow();
+            assertFalse(arguments.contains(secret), arguments);
+            assertFalse(Files.exists(Path.of(arguments.split("--config-file=")[1])), arguments);
         } else if (step.get("request") instanceof List<?> request) {
             Object body = request.size() > 2 ? request.get(2) : null;
             return cluster.request((String) request.get(0), (String) request.get(1), body);
