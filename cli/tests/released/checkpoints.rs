@@ -9,11 +9,15 @@ use std::fs;
 use anyhow::ensure;
 use serde_json::json;
 
-use crate::{RELEASE_4F2D64C7, request, retry, tiered, unpack};
+use crate::{RELEASE_4F2D64C7, RELEASE_7D73327E, in_parallel, request, retry, tiered, unpack};
 
 #[test]
 fn checkpoints_and_markers_explain_the_loss_of_other_files() {
-    let data = unpack(RELEASE_4F2D64C7, "tiered-checkpoints.tar.gz");
+    in_parallel([RELEASE_4F2D64C7, RELEASE_7D73327E], assert_losses_are_explained);
+}
+
+fn assert_losses_are_explained(release: &str) {
+    let data = unpack(release, "tiered-checkpoints.tar.gz");
     let logs = data.path().join("node1/data");
     let mut repaired = fs::read_dir(logs.join("repaired-0")).unwrap().map(Result::unwrap);
     assert!(repaired.any(|entry| entry.file_name().to_string_lossy().ends_with(".stray")));

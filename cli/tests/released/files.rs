@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use lab::Lab;
 use serde_json::{Value, json};
 
-use crate::{RELEASES_WITH_LAB, highwater, lines, unpack};
+use crate::{RELEASES_WITH_LAB, highwater, lines, unpack, with_interface};
 
 /// Runs each file of a directory in `files.tar.gz`, which fails if an expectation does not hold.
 /// Returns each release's number of files. One that an earlier release also has runs once.
-fn run_each(directory: &str, command: &[&str]) -> [usize; 4] {
+fn run_each(directory: &str, command: &[&str]) -> [usize; 5] {
     let mut seen = BTreeSet::new();
     RELEASES_WITH_LAB.map(|release| {
         let files = unpack(release, "files.tar.gz");
@@ -29,12 +29,12 @@ fn run_each(directory: &str, command: &[&str]) -> [usize; 4] {
 
 #[test]
 fn released_scenario_files_pass() {
-    assert_eq!(run_each("scenarios", &["scenario", "run"]), [39, 62, 64, 93]);
+    assert_eq!(run_each("scenarios", &["scenario", "run"]), [39, 62, 64, 93, 94]);
 }
 
 #[test]
 fn released_lesson_files_keep_their_answers() {
-    assert_eq!(run_each("lessons", &["lesson", "run", "--no-input"]), [12, 18, 21, 22]);
+    assert_eq!(run_each("lessons", &["lesson", "run", "--no-input"]), [12, 18, 21, 22, 23]);
 }
 
 fn call(lab: &mut Lab, request: &Value) -> Value {
@@ -63,7 +63,7 @@ fn released_lab_links_show_the_same_run() {
 #[test]
 fn released_lesson_comparison_and_bug_names_exist() {
     let hello = call(&mut Lab::new(), &json!({ "op": "hello" }));
-    for release in RELEASES_WITH_LAB {
+    for release in with_interface(RELEASES_WITH_LAB) {
         let names = lines(release, "lab-names.json").concat();
         let names: Value = serde_json::from_str(&names).unwrap();
         for (list, key) in [("lessons", "id"), ("comparisons", "id"), ("bugs", "name")] {

@@ -12,8 +12,8 @@ use testkit::model::journal::Page;
 
 use crate::interface::{ensure_keys, ensure_same_keys};
 use crate::{
-    RELEASE_4F2D64C7, RELEASE_56E54265, RELEASE_98C5AD4C, RELEASES_WITH_EXPLORE, assert_includes,
-    fixture, run_in, unpack,
+    RELEASE_4F2D64C7, RELEASE_7D73327E, RELEASE_56E54265, RELEASE_98C5AD4C, RELEASES_WITH_EXPLORE,
+    assert_includes, fixture, run_in, unpack,
 };
 
 struct Finding {
@@ -26,7 +26,9 @@ struct Finding {
 
 const COPIER: &[&str] = &["--", "python3", "commit_before_flush.py"];
 const PIPELINE: &[&str] = &["--service=pay=python3 pay.py", "--service=ship=python3 ship.py"];
-const FINDINGS: [Finding; 6] = [
+const WORKLOAD: &[&str] =
+    &["--workload=python3 post_orders.py", "--service=api=python3 order_api.py"];
+const FINDINGS: [Finding; 9] = [
     Finding {
         release: RELEASE_98C5AD4C,
         archive: "finding.tar.gz",
@@ -43,7 +45,7 @@ const FINDINGS: [Finding; 6] = [
         release: RELEASE_56E54265,
         archive: "finding-workload.tar.gz",
         cause: Cause::DoneBeforeAcknowledged,
-        options: &["--workload=python3 post_orders.py", "--service=api=python3 order_api.py"],
+        options: WORKLOAD,
     },
     Finding {
         release: RELEASE_56E54265,
@@ -63,7 +65,32 @@ const FINDINGS: [Finding; 6] = [
         cause: Cause::CommitBeforeOutput,
         options: PIPELINE,
     },
+    Finding {
+        release: RELEASE_7D73327E,
+        archive: "finding.tar.gz",
+        cause: Cause::CommitBeforeOutput,
+        options: COPIER,
+    },
+    Finding {
+        release: RELEASE_7D73327E,
+        archive: "finding-workload.tar.gz",
+        cause: Cause::DoneBeforeAcknowledged,
+        options: WORKLOAD,
+    },
+    Finding {
+        release: RELEASE_7D73327E,
+        archive: "finding-data.tar.gz",
+        cause: Cause::CommitBeforeOutput,
+        options: PIPELINE,
+    },
 ];
+/// The finding of a random run. Its program uses no transactions, and has no repaired form.
+const RANDOM: Finding = Finding {
+    release: RELEASE_7D73327E,
+    archive: "finding-random.tar.gz",
+    cause: Cause::Reprocessing,
+    options: &["--", "python3", "pay.py"],
+};
 
 fn read_json(path: &Path) -> Value {
     serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
@@ -91,7 +118,7 @@ fn saved_journal_is_read_whole() {
 
 #[test]
 fn journal_of_a_finding_is_read_whole_and_shows_its_cause() {
-    for Finding { release, archive, cause, .. } in FINDINGS {
+    for Finding { release, archive, cause, .. } in FINDINGS.into_iter().chain([RANDOM]) {
         let files = unpack(release, archive);
         let released = read_json(&files.path().join("findings/finding-1.json"));
         let recording: Recording = serde_json::from_value(released.clone()).unwrap();
@@ -103,7 +130,7 @@ fn journal_of_a_finding_is_read_whole_and_shows_its_cause() {
 /// Without this, the replay could pass without reading the data file.
 #[test]
 fn large_finding_takes_its_input_and_output_from_the_data_file() {
-    for release in [RELEASE_56E54265, RELEASE_4F2D64C7] {
+    for release in [RELEASE_56E54265, RELEASE_4F2D64C7, RELEASE_7D73327E] {
         let files = unpack(release, "finding-data.tar.gz");
         let scenario = fs::read_to_string(files.path().join("findings/finding-1.yaml")).unwrap();
         assert!(scenario.contains("- stored-input: "), "{release}");
@@ -135,7 +162,7 @@ fn finding_places_its_partitions_and_its_coordinator() {
 /// A search refuses a directory with files of these names that it does not recognize.
 #[test]
 fn search_accepts_a_directory_with_released_findings() {
-    for Finding { release, archive, .. } in FINDINGS {
+    for Finding { release, archive, .. } in FINDINGS.into_iter().chain([RANDOM]) {
         let files = unpack(release, archive);
         let (_, printed) = printed_in(files.path(), &["explore", "--jobs=1", "--", "true"]);
         assert!(printed.contains("never connected"), "{release}/{archive}: {printed}");
@@ -161,7 +188,11 @@ fn assert_fails_until_repaired(finding: &Finding) {
     // A finding with an id is accepted instead, which shows that it still fails with that id.
     let scenario = fs::read_to_string(files.path().join(replay[2])).unwrap();
     let id = scenario.lines().find_map(|line| line.strip_prefix("# Id: "));
-    assert_eq!(id.is_some(), finding.release == RELEASE_4F2D64C7, "{name}");
+    assert_eq!(
+        id.is_some(),
+        [RELEASE_4F2D64C7, RELEASE_7D73327E].contains(&finding.release),
+        "{name}"
+    );
     let accept = Vec::from_iter(id.into_iter().flat_map(|id| ["--accept", id]));
     let (code, printed) = printed_in(files.path(), &[&replay[..4], &accept, &replay[4..]].concat());
     let is_reported = match id {
@@ -175,6 +206,24 @@ fn assert_fails_until_repaired(finding: &Finding) {
     replay.push(&repair);
     let (code, printed) = printed_in(files.path(), &replay);
     assert!(code == Some(0) && printed.contains("result: PASSED"), "{name}: {printed}");
+}
+
+/// The search kept the shortened plan and the original one, which both stream their input.
+#[test]
+#[ignore = "needs confluent-kafka"]
+fn plans_of_a_random_run_still_fail_with_their_id() {
+    let files = unpack(RANDOM.release, RANDOM.archive);
+    let directory = files.path();
+    std::thread::scope(|scope| {
+        for plan in ["findings/finding-1.yaml", "findings/finding-1.plans/1.yaml"] {
+            scope.spawn(move || {
+                // The faults race with the program, so a run can pass.
+                let run = ["scenario", "run", plan, "--real", "--repeat=3"];
+                let (code, printed) = printed_in(directory, &[&run, RANDOM.options].concat());
+                assert!(code == Some(1) && printed.contains(" in payments ("), "{plan}: {printed}");
+            });
+        }
+    });
 }
 
 #[test]

@@ -3,11 +3,15 @@
 
 use std::fs;
 
-use crate::{BINARY, RELEASE_4F2D64C7, run_in, unpack};
+use crate::{BINARY, RELEASE_4F2D64C7, RELEASE_7D73327E, in_parallel, run_in, unpack};
 
 #[test]
 fn input_files_give_the_same_records() {
-    let files = unpack(RELEASE_4F2D64C7, "inputs.tar.gz");
+    in_parallel([RELEASE_4F2D64C7, RELEASE_7D73327E], assert_same_records);
+}
+
+fn assert_same_records(release: &str) {
+    let files = unpack(release, "inputs.tar.gz");
     let entries = fs::read_dir(files.path()).unwrap().map(Result::unwrap);
     let mut names = Vec::from_iter(entries.map(|entry| entry.file_name().into_string().unwrap()));
     names.retain(|name| name != "released");

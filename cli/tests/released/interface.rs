@@ -13,11 +13,12 @@ use testkit::model::Rules;
 use crate::{
     BINARY, KillOnDrop, RELEASE_4F2D64C7, RELEASE_0017139, RELEASES, RELEASES_WITH_LAB,
     RELEASES_WITH_TIER, Upgraded, highwater, lines, request, retry, run_in, tiered, unpack,
+    with_interface,
 };
 
 /// The distinct lines of all releases.
 fn released(name: &str) -> BTreeSet<String> {
-    RELEASES.iter().flat_map(|release| lines(release, name)).collect()
+    with_interface(RELEASES).flat_map(|release| lines(release, name)).collect()
 }
 
 /// Whether the argument parser knows every word. Nothing runs: parsing stops at `--help`, or at a
@@ -63,8 +64,8 @@ fn released_scenarios_exist() {
 
 #[test]
 fn released_lessons_keep_their_names_and_numbers() {
-    let numbered =
-        RELEASES_WITH_LAB.iter().flat_map(|release| (1..).zip(lines(release, "lessons.txt")));
+    let numbered = with_interface(RELEASES_WITH_LAB)
+        .flat_map(|release| (1..).zip(lines(release, "lessons.txt")));
     for (number, name) in BTreeSet::<(u32, String)>::from_iter(numbered) {
         let show = |name: &str| highwater(&["lesson", "show", name]);
         assert_eq!(show(&number.to_string()), show(&name), "{name}");
@@ -183,7 +184,7 @@ fn released_json_keys_and_metrics_exist() {
 
 #[test]
 fn control_api_responses_keep_their_keys() {
-    RELEASES_WITH_LAB.into_iter().for_each(replay_requests);
+    with_interface(RELEASES_WITH_LAB).for_each(replay_requests);
 }
 
 fn replay_requests(release: &str) {
@@ -216,7 +217,7 @@ fn replay_requests(release: &str) {
 
 #[test]
 fn commands_keep_their_keys_on_a_tiered_cluster() {
-    for release in RELEASES_WITH_TIER {
+    for release in with_interface(RELEASES_WITH_TIER) {
         let cluster = tiered::start(unpack(release, "tiered-clean-stop.tar.gz"));
         let control = format!("--control={}", cluster.control);
         for line in lines(release, "tiered-commands.jsonl") {
@@ -235,7 +236,7 @@ fn json_ready_line_keeps_its_keys() {
     command.arg("--data").arg(data.path()).stdout(Stdio::piped());
     let mut up = KillOnDrop(command.spawn().unwrap());
     let ready = BufReader::new(up.0.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap();
-    for release in RELEASES_WITH_LAB {
+    for release in with_interface(RELEASES_WITH_LAB) {
         ensure_keys(&json(&lines(release, "ready.json")), &ready).unwrap();
     }
 }

@@ -6,6 +6,7 @@
 #![allow(deprecated, reason = "these are the tests of `compat`")]
 
 mod checkpoints;
+mod copied;
 mod files;
 mod findings;
 mod heal;
@@ -15,6 +16,7 @@ mod kafka_formatted;
 mod model_check;
 mod own_impls;
 mod removal;
+mod repaired;
 mod secured;
 mod stand_in;
 mod stored_data;
@@ -36,20 +38,33 @@ const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The directories of the releases in `testdata/released`.
-const RELEASES: [&str; 5] =
-    [RELEASE_0017139, RELEASE_C7D1598, RELEASE_98C5AD4C, RELEASE_56E54265, RELEASE_4F2D64C7];
+const RELEASES: [&str; 6] = [
+    RELEASE_0017139,
+    RELEASE_C7D1598,
+    RELEASE_98C5AD4C,
+    RELEASE_56E54265,
+    RELEASE_4F2D64C7,
+    RELEASE_7D73327E,
+];
 /// Those that have the lab, lessons, scenario files and security.
-const RELEASES_WITH_LAB: [&str; 4] =
-    [RELEASE_C7D1598, RELEASE_98C5AD4C, RELEASE_56E54265, RELEASE_4F2D64C7];
+const RELEASES_WITH_LAB: [&str; 5] =
+    [RELEASE_C7D1598, RELEASE_98C5AD4C, RELEASE_56E54265, RELEASE_4F2D64C7, RELEASE_7D73327E];
 /// Those that have `explore`, journals, share groups, removal checkpoints and the ZooKeeper stand-in.
-const RELEASES_WITH_EXPLORE: [&str; 3] = [RELEASE_98C5AD4C, RELEASE_56E54265, RELEASE_4F2D64C7];
+const RELEASES_WITH_EXPLORE: [&str; 4] =
+    [RELEASE_98C5AD4C, RELEASE_56E54265, RELEASE_4F2D64C7, RELEASE_7D73327E];
 /// Those that have tiered storage and `model-check`.
-const RELEASES_WITH_TIER: [&str; 2] = [RELEASE_56E54265, RELEASE_4F2D64C7];
+const RELEASES_WITH_TIER: [&str; 3] = [RELEASE_56E54265, RELEASE_4F2D64C7, RELEASE_7D73327E];
 const RELEASE_0017139: &str = ".";
 const RELEASE_C7D1598: &str = "c7d1598";
 const RELEASE_98C5AD4C: &str = "98c5ad4c";
 const RELEASE_56E54265: &str = "56e54265";
 const RELEASE_4F2D64C7: &str = "4f2d64c7";
+const RELEASE_7D73327E: &str = "7d73327e";
+
+/// Those of `releases` whose flags, routes, names and JSON keys were recorded too.
+fn with_interface<const N: usize>(releases: [&str; N]) -> impl Iterator<Item = &str> {
+    releases.into_iter().take_while(|release| *release != RELEASE_7D73327E)
+}
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/released").join(release).join(name)
