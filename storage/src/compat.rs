@@ -9,7 +9,7 @@ use crate::memory::SimDisk;
 use crate::{Disk, Log, LogDir, LogError, Result};
 
 pub use crate::files::METADATA_DIR as METADATA_FOLDER;
-pub use crate::log::remove_partition_dir as remove_folder;
+pub use crate::remove_partition_dir as remove_folder;
 
 #[doc(hidden)]
 impl<D: Disk> Log<D> {

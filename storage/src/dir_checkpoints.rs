@@ -17,7 +17,7 @@ use crate::disk::Disk;
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError, Result};
 
-const NAMES: [&str; 4] = [
+pub(crate) const NAMES: [&str; 4] = [
     checkpoint::HIGH_WATERMARKS,
     checkpoint::RECOVERY_POINTS,
     checkpoint::LOG_START_OFFSETS,

@@ -1,6 +1,6 @@
 //! Kafka's naming scheme for segment files and partition directories.
 
-use protocol::{Offset, TopicId, TopicPartition};
+use protocol::{Offset, TopicId, TopicPartition, Uuid};
 
 /// A segment's log file.
 pub(crate) const LOG: &str = "log";
@@ -28,6 +28,8 @@ pub(crate) const SWAP: &str = "swap";
 pub(crate) const DELETE_SUFFIX: &str = "-delete";
 /// Suffix of a copy that is moving in from another log directory.
 pub(crate) const FUTURE_SUFFIX: &str = "-future";
+/// Suffix of the old files of a log that has moved to another log directory.
+pub(crate) const MOVED_SUFFIX: &str = "-moved";
 /// Suffix of a partition directory that was not assigned to this broker at startup.
 pub(crate) const STRAY_SUFFIX: &str = "-stray";
 /// The file system limit on name length, in bytes.
@@ -41,10 +43,12 @@ pub(crate) fn file_name(base_offset: Offset, extension: &str) -> String {
 /// Parses the offset from a name like `00000000000000000042.log` if it has `extension`.
 pub(crate) fn parse_file_name(name: &str, extension: &str) -> Option<Offset> {
     let digits = name.strip_suffix(extension)?.strip_suffix('.')?;
-    if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    digits.parse().ok().map(Offset)
+    digits.parse().ok().filter(|_| is_offset(digits)).map(Offset)
+}
+
+/// Whether `text` is an offset as file names have it.
+pub(crate) fn is_offset(text: &str) -> bool {
+    text.len() == 20 && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// The kind of a log directory's subdirectory.
@@ -54,10 +58,8 @@ pub(crate) enum DirKind {
     Partition(TopicPartition),
     /// A partition whose removal is pending.
     Deleted,
-    /// A replica that was moving in from another directory.
-    Future,
-    /// A replica that was not assigned to this broker at an earlier startup.
-    Stray,
+    /// A stray replica, or one side of a move between log directories.
+    SetAside,
     /// Not a partition directory.
     Other,
 }
@@ -66,26 +68,37 @@ pub(crate) enum DirKind {
 /// dedicated one.
 pub const METADATA_DIR: &str = "__cluster_metadata-0";
 
-/// Classifies a subdirectory by name.
+/// Classifies a subdirectory by name. Only the exact forms that Highwater writes count.
 pub(crate) fn dir_kind(name: &str) -> DirKind {
-    if name.ends_with(DELETE_SUFFIX) {
-        return DirKind::Deleted;
+    let has = |suffix| parse_retired(name, suffix).is_some();
+    if has(DELETE_SUFFIX) {
+        DirKind::Deleted
+    } else if has(FUTURE_SUFFIX) || has(MOVED_SUFFIX) || has(STRAY_SUFFIX) {
+        DirKind::SetAside
+    } else {
+        parse_partition(name).map_or(DirKind::Other, DirKind::Partition)
     }
-    if name.ends_with(FUTURE_SUFFIX) {
-        return DirKind::Future;
-    }
-    if name.ends_with(STRAY_SUFFIX) {
-        return DirKind::Stray;
-    }
-    match name.rsplit_once('-') {
-        Some((topic, partition)) if !topic.is_empty() => match partition.parse::<u32>() {
-            Ok(number) if number <= i32::MAX as u32 => {
-                DirKind::Partition(TopicPartition::new(topic, number as i32))
-            }
-            _ => DirKind::Other,
-        },
-        _ => DirKind::Other,
-    }
+}
+
+fn parse_partition(name: &str) -> Option<TopicPartition> {
+    let (topic, digits) = name.rsplit_once('-')?;
+    let index = digits.parse::<i32>().ok().filter(|index| index.to_string() == digits)?;
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    (!topic.is_empty() && topic.bytes().all(is_legal)).then(|| TopicPartition::new(topic, index))
+}
+
+/// Parses `topic-partition.<id><suffix>`, whose id may be followed by a dot and a counter.
+pub(crate) fn parse_retired(name: &str, suffix: &str) -> Option<(TopicPartition, Uuid)> {
+    let parse = |stem: &str| {
+        let (partition, hex) = stem.rsplit_once('.')?;
+        let id = Uuid(u128::from_str_radix(hex, 16).ok()?.to_be_bytes());
+        (topic_id_hex(id) == hex).then_some((parse_partition(partition)?, id))
+    };
+    let stem = name.strip_suffix(suffix)?;
+    parse(stem).or_else(|| {
+        let (stem, counter) = stem.rsplit_once('.')?;
+        counter.parse::<u32>().ok().and_then(|_| parse(stem))
+    })
 }
 
 /// The topic id as it appears in deleted and stray directory names.
@@ -98,14 +111,5 @@ pub(crate) fn topic_id_hex(topic_id: TopicId) -> String {
 pub(crate) fn retired_dir_name(partition: &TopicPartition, unique: &str, suffix: &str) -> String {
     let suffix = format!("-{}.{unique}{suffix}", partition.partition);
     let max_topic_bytes = MAX_NAME_BYTES.saturating_sub(suffix.len());
-    let mut topic = &*partition.topic;
-    while topic.len() > max_topic_bytes {
-        // Valid topic names are ASCII, but one parsed from an unknown directory may not be.
-        let mut end = topic.len() - 1;
-        while !topic.is_char_boundary(end) {
-            end -= 1;
-        }
-        topic = &topic[..end];
-    }
-    format!("{topic}{suffix}")
+    format!("{:.max_topic_bytes$}{suffix}", partition.topic)
 }

@@ -34,6 +34,7 @@ mod manifest;
 pub mod memory;
 pub mod moves;
 mod offset_index;
+pub mod own_files;
 mod parallel;
 mod patch;
 mod recent;
@@ -60,9 +61,10 @@ pub use files::METADATA_DIR;
 pub use log::{
     AdoptedRemoval, AppendInfo, BatchSlice, BatchTimestamp, Cleanable, FetchDataInfo, FlushScope,
     FlushTicket, LeaderAppend, LeaderAppendOptions, Log, LogMove, MoveProgress, OpenLog, Repair,
-    Swap, TimestampAndOffset, remove_partition_dir,
+    Swap, TimestampAndOffset,
 };
 pub use log_dir::{Identity, LoadOptions, LoadedLogs, LogDir, LogDirError, choose_dir};
+pub use own_files::remove_partition_dir;
 pub use parallel::map_in_parallel;
 pub use segment_recover::PrefixCopy;
 pub use slice::LogSlice;

@@ -4,6 +4,7 @@
 //! mixing their data would corrupt both. The directory is locked while in use, and the clean
 //! shutdown marker is durably removed before any log changes.
 
+mod incarnations;
 mod load;
 
 use std::io;
@@ -22,11 +23,13 @@ use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError};
 use crate::files::{DirKind, STRAY_SUFFIX, dir_kind, retired_dir_name, topic_id_hex};
 use crate::log::{FlushTicket, Log, LogMove, OpenLog, Startup, Volume};
+use crate::own_files::find_stored_data;
 use crate::parallel::map_in_parallel;
 
+pub use incarnations::forget_incarnations;
 pub use load::{LoadOptions, LoadedLogs};
 
-const LOCK: &str = ".lock";
+pub(crate) const LOCK: &str = ".lock";
 /// Exists only if the volume ignores case.
 const LOCK_IN_UPPER_CASE: &str = ".LOCK";
 
@@ -53,7 +56,7 @@ pub enum LogDirError {
     },
     /// The directory has data but no `meta.properties`, so its owner is unknown.
     #[error(
-        "{path} is not empty and has no meta.properties; found {found}. Restore \
+        "{path} holds a node's data but has no meta.properties; found {found}. Restore \
          meta.properties, move that entry away, or use another directory"
     )]
     NotFormatted {
@@ -114,7 +117,7 @@ impl<D: Disk> LogDir<D> {
     }
 
     /// Opens the directory at `path` for `identity`, formatting it with `new_directory_id` if it is
-    /// empty or absent.
+    /// absent or holds no node's data.
     ///
     /// # Errors
     /// See [`LogDirError`].
@@ -455,9 +458,8 @@ fn format(
     identity: &Identity,
     directory_id: Uuid,
 ) -> Result<MetaProperties, LogDirError> {
-    let entries = disk.list(path).at("list", path)?;
-    if let Some(found) = entries.into_iter().find(|entry| may_be_data(&entry.name, entry.is_dir)) {
-        return Err(LogDirError::NotFormatted { path: path.to_path_buf(), found: found.name });
+    if let Some(found) = find_stored_data(disk, path)? {
+        return Err(LogDirError::NotFormatted { path: path.to_path_buf(), found });
     }
     let meta = MetaProperties {
         cluster_id: identity.cluster_id.clone(),
@@ -466,23 +468,6 @@ fn format(
     };
     checkpoint::write_meta_properties(disk, path, &meta)?;
     Ok(meta)
-}
-
-/// Whether an entry of an unformatted directory could be mistaken for this node's data. As in
-/// Kafka, other files, such as `.gitkeep`, are left alone.
-fn may_be_data(name: &str, is_dir: bool) -> bool {
-    if is_dir {
-        let is_system = name == "lost+found" || name.starts_with('.');
-        return !(is_system && matches!(dir_kind(name), DirKind::Other));
-    }
-    [
-        checkpoint::CLEAN_SHUTDOWN,
-        checkpoint::CLEANER_OFFSETS,
-        checkpoint::HIGH_WATERMARKS,
-        checkpoint::LOG_START_OFFSETS,
-        checkpoint::RECOVERY_POINTS,
-    ]
-    .contains(&name)
 }
 
 fn check_owner(path: &Path, meta: &MetaProperties, identity: &Identity) -> Result<(), LogDirError> {

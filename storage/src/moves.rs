@@ -22,12 +22,13 @@ use crate::checkpoint;
 use crate::disk::Disk;
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError, Result};
-use crate::files::{DELETE_SUFFIX, DirKind, MAX_NAME_BYTES, dir_kind, topic_id_hex};
-use crate::log::{remove_partition_dir, sync_parent};
+use crate::files::{DELETE_SUFFIX, MAX_NAME_BYTES, parse_retired, topic_id_hex};
+use crate::log::sync_parent;
 use crate::log_dir::LogDir;
+use crate::own_files::remove_partition_dir;
 
 pub(crate) const FUTURE: &str = crate::files::FUTURE_SUFFIX;
-pub(crate) const MOVED: &str = "-moved";
+pub(crate) const MOVED: &str = crate::files::MOVED_SUFFIX;
 
 pub(crate) fn dir_name(partition: &TopicPartition, destination: Uuid, suffix: &str) -> String {
     format!("{partition}.{}{suffix}", topic_id_hex(destination))
@@ -36,12 +37,6 @@ pub(crate) fn dir_name(partition: &TopicPartition, destination: Uuid, suffix: &s
 /// Whether the name of the partition's `-future` directory fits the file system's limit.
 pub fn is_movable(partition: &TopicPartition) -> bool {
     dir_name(partition, Uuid::ZERO, FUTURE).len() <= MAX_NAME_BYTES
-}
-
-fn parse(name: &str, suffix: &str) -> Option<(TopicPartition, Uuid)> {
-    let (partition, id) = name.strip_suffix(suffix)?.rsplit_once('.')?;
-    let DirKind::Partition(partition) = dir_kind(partition) else { return None };
-    Some((partition, Uuid(u128::from_str_radix(id, 16).ok()?.to_be_bytes())))
 }
 
 /// The old files of a log that has moved.
@@ -79,7 +74,8 @@ struct Listing<'a> {
 
 impl Listing<'_> {
     fn with_suffix(&self, suffix: &str) -> Vec<(String, TopicPartition, Uuid)> {
-        let parsed = |name: &String| parse(name, suffix).map(|(of, id)| (name.clone(), of, id));
+        let parsed =
+            |name: &String| parse_retired(name, suffix).map(|(of, id)| (name.clone(), of, id));
         self.names.iter().filter_map(parsed).collect()
     }
 

@@ -9,7 +9,7 @@ use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
 use crate::segment::remove_if_exists;
 
-const RESERVE: &str = ".reserve";
+pub(crate) const RESERVE: &str = ".reserve";
 const RESERVE_BYTES: i64 = 4 << 20;
 
 /// Removes the reserve of the log directory `dir` if its volume is nearly full, and creates it if there

@@ -50,9 +50,10 @@ fn start(file: Option<&str>) -> Result<()> {
 }
 
 fn start_in_background(file: Option<&str>) -> Result<()> {
-    let path = std::env::temp_dir()
-        .join(format!("zookeeper-{}.out", load(file)?.topology.clients[0].port));
-    let log = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
+    let path =
+        std::env::temp_dir().join(format!("zookeeper-{}.out", load(file)?.topology.client.port));
+    let log = File::options().create(true).append(true).open(&path);
+    let log = log.with_context(|| format!("cannot create {}", path.display()))?;
     let mut command = Command::new(std::env::current_exe()?);
     command.arg0(ZOOKEEPER_SCRIPT).arg("start-foreground").args(file).process_group(0);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?;
@@ -61,7 +62,7 @@ fn start_in_background(file: Option<&str>) -> Result<()> {
 }
 
 fn print_status(file: Option<&str>) -> Result<()> {
-    let mode = kafka_tools::zookeeper::mode(&local_address(&load(file)?.topology.clients[0]))?;
+    let mode = kafka_tools::zookeeper::mode(&local_address(&load(file)?.topology.client))?;
     println!("Mode: {mode}");
     Ok(())
 }

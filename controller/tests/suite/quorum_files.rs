@@ -54,6 +54,17 @@ fn a_reopened_storage_holds_what_was_synced() {
 }
 
 #[test]
+fn users_files_are_neither_read_nor_removed() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let written = all(&three_frames(dir.path()));
+    let names = ["notes.tmp", "2.log", "2024.log", "1-1.checkpoint", "2-1.checkpoint"];
+    let paths = names.map(|name| dir.path().join(name));
+    paths.iter().for_each(|path| fs::write(path, "mine").expect("written"));
+    assert_eq!(all(&open(dir.path())), written);
+    assert!(paths.iter().all(|path| fs::read(path).expect("kept") == b"mine"));
+}
+
+#[test]
 fn torn_write_loses_exactly_the_last_append() {
     let dir = tempfile::tempdir().expect("temporary directory");
     drop(three_frames(dir.path()));

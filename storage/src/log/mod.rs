@@ -98,7 +98,6 @@ pub use removal::AdoptedRemoval;
 pub(crate) use removal::Removal;
 pub(crate) use repair::ACCESS_INTERRUPTED;
 pub use repair::Repair;
-pub use retention::remove_partition_dir;
 pub use tiered::{Retention, Upload};
 pub use timestamps::TimestampAndOffset;
 

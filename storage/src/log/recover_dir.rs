@@ -1,7 +1,7 @@
 //! Cleans up a partition directory before its segments are opened.
 //!
 //! A crash can interrupt a segment swap (`clean.rs`) at any step and lose any rename since the last
-//! directory sync.
+//! directory sync. The table applies only to Highwater's own files.
 //!
 //! | file | meaning | action |
 //! |---|---|---|
@@ -24,6 +24,7 @@ use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
 use crate::files;
 use crate::manifest::{ACCEPT_LOSS, marker_version};
+use crate::own_files::{list_own, partition_layout};
 use crate::scan::{HeaderScan, Step};
 use crate::segment::remove_if_exists;
 
@@ -59,10 +60,11 @@ pub(super) const SEGMENT_FILES: [&str; 4] =
 
 /// Cleans up the directory and lists its segments and snapshots.
 pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
-    let mut entries = disk.list(dir).at("list", dir)?;
+    let list = || list_own(disk, dir, partition_layout);
+    let mut entries = list()?;
     let is_replaced = super::replace::resolve_copy(disk, dir, &entries)?;
     if is_replaced {
-        entries = disk.list(dir).at("list", dir)?;
+        entries = list()?;
     }
     let has_deleted_files = entries.iter().any(|entry| entry.name.ends_with(files::DELETED));
     let marker = entries.iter().filter_map(|entry| marker_version(&entry.name)).max();
@@ -76,7 +78,7 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
         ..DirContents::default()
     };
     let mut indexes = Vec::new();
-    for entry in disk.list(dir).at("list", dir)? {
+    for entry in list()? {
         let (name, path) = (&entry.name, dir.join(&entry.name));
         if let Some(base) = files::parse_file_name(name, files::LOG) {
             contents.segments.push(base);

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use protocol::records::BatchViews;
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 
-use super::{Log, remove_partition_dir};
+use super::Log;
 use crate::checkpoint::REMOTE_LOG;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
@@ -30,6 +30,7 @@ use crate::file_cache::CachedFile;
 use crate::file_sync::Checksum;
 use crate::log_dir::LogDir;
 use crate::moves::{FUTURE, MOVED, MovedLog, dir_name};
+use crate::own_files::remove_partition_dir;
 use crate::segment::remove_if_exists;
 use crate::{checkpoint, files};
 

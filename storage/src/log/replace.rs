@@ -5,7 +5,7 @@
 //!
 //! | subdirectory | the log is | next step |
 //! |---|---|---|
-//! | `copy` | the old one | remove the copy, which may be incomplete |
+//! | `copy-partial` | the old one | remove the copy, which may be incomplete |
 //! | `copy-complete` | the copy | replace the checkpoints, remove the old files, and rename it |
 //! | `copy-installing` | the copy | move its files up |
 
@@ -14,7 +14,7 @@ use std::path::Path;
 use protocol::{Offset, TopicPartition};
 use replication::time::Now;
 
-use super::{Log, OpenLog, Prefix, remove_partition_dir};
+use super::{Log, OpenLog, Prefix};
 use crate::checkpoint::{
     HIGH_WATERMARKS, LEADER_EPOCHS, REMOTE_COPY, REMOTE_LOG, REMOVAL_OFFSET, read_offsets,
     write_offsets,
@@ -26,11 +26,13 @@ use crate::error::{IoContext, Result};
 use crate::files;
 use crate::log_dir::LogDir;
 use crate::manifest::LOG_MANIFEST;
+use crate::own_files::{copy_layout, is_numbered_file, list_own, remove_own_dir};
 use crate::segment::remove_if_exists;
 
-const PARTIAL: &str = "copy";
+const PARTIAL: &str = "copy-partial";
 const COMPLETE: &str = "copy-complete";
 const INSTALLING: &str = "copy-installing";
+pub(crate) const COPY_DIRS: [&str; 3] = [PARTIAL, COMPLETE, INSTALLING];
 
 /// Creates an empty copy for the log in `log_dir`, in place of any earlier one.
 ///
@@ -44,7 +46,7 @@ pub fn create_copy(
     now: Now,
 ) -> Result<Log> {
     let dir = log_dir.join(PARTIAL);
-    remove_partition_dir(disk, &dir)?;
+    remove_own_dir(disk, &dir, copy_layout)?;
     let mut copy = Log::open(OpenLog::at(disk, dir, of, start), now)?;
     copy.defer_flushes();
     disk.sync_dir(log_dir).at("sync", log_dir)?;
@@ -133,14 +135,14 @@ pub fn commit_copy<D: Disk>(
     Ok(Some(high_watermark))
 }
 
-/// Finishes or discards the replacement in `dir`, whose contents are `entries`. Returns whether a
+/// Finishes or discards the replacement in `dir`, whose own files are `entries`. Returns whether a
 /// copy has become the log.
 pub(super) fn resolve_copy(disk: &DynDisk, dir: &Path, entries: &[DirEntry]) -> Result<bool> {
     let has = |name: &str| entries.iter().any(|entry| entry.is_dir && entry.name == name);
     let sync = |path: &Path| disk.sync_dir(path).at("sync", path);
     let installing = dir.join(INSTALLING);
     if has(PARTIAL) {
-        remove_partition_dir(disk, &dir.join(PARTIAL))?;
+        remove_own_dir(disk, &dir.join(PARTIAL), copy_layout)?;
     }
     if has(COMPLETE) {
         sync(dir)?;
@@ -154,20 +156,18 @@ pub(super) fn resolve_copy(disk: &DynDisk, dir: &Path, entries: &[DirEntry]) -> 
     }
     sync(dir)?;
     remove_if_exists(disk, &installing.join(HIGH_WATERMARKS))?;
-    for entry in disk.list(&installing).at("list", &installing)? {
+    for entry in list_own(disk, &installing, copy_layout)? {
         let path = installing.join(&entry.name);
         disk.rename(&path, &dir.join(&entry.name)).at("rename", &path)?;
     }
     sync(dir)?;
     sync(&installing)?;
-    remove_partition_dir(disk, &installing).map(|()| true)
+    remove_own_dir(disk, &installing, copy_layout).map(|()| true)
 }
 
 /// Whether a file describes the log's records. The names of segments and snapshots are offsets.
 fn is_log_file(name: &str) -> bool {
-    let offset = name.split('.').next().unwrap_or_default();
-    let is_numbered = offset.len() == 20 && offset.bytes().all(|byte| byte.is_ascii_digit());
-    (is_numbered && !name.ends_with(files::STRAY))
+    (is_numbered_file(name) && !name.ends_with(files::STRAY))
         || name.starts_with(LOG_MANIFEST)
         || [LEADER_EPOCHS, REMOTE_COPY, REMOTE_LOG, REMOVAL_OFFSET].contains(&name)
 }

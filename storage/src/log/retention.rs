@@ -4,7 +4,6 @@
 //! A deleted segment's files are renamed to `.deleted`, then removed after `file.delete.delay.ms`.
 //! Existing slices stay readable even after that (F08).
 
-use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,6 +16,7 @@ use super::{FlushScope, Log, Retention};
 use crate::disk::Disk;
 use crate::error::{IoContext, Result};
 use crate::files;
+use crate::own_files::remove_partition_dir;
 use crate::segment::{Segment, remove_if_exists};
 
 /// Files awaiting delayed removal.
@@ -244,27 +244,4 @@ pub fn apply_retention(
     now: Now,
 ) -> Result<usize> {
     log.delete_below(first, high_watermark, now)
-}
-
-/// Recursively removes a partition directory. Succeeds if it does not exist.
-///
-/// # Errors
-/// Returns an error on storage failure.
-pub fn remove_partition_dir<D: Disk>(disk: &D, dir: &Path) -> Result<()> {
-    let entries = match disk.list(dir) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error).at("list", dir),
-    };
-    for entry in entries {
-        let path = dir.join(&entry.name);
-        if entry.is_dir {
-            remove_partition_dir(disk, &path)?;
-        } else {
-            remove_if_exists(disk, &path)?;
-        }
-    }
-    disk.remove_dir(dir).at("remove", dir)?;
-    let parent = dir.parent().unwrap_or(Path::new("."));
-    disk.sync_dir(parent).at("sync", parent)
 }

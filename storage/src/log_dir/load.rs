@@ -13,7 +13,8 @@ use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError};
 use crate::files::{DirKind, METADATA_DIR, dir_kind};
 use crate::log::replace::commit_copy;
-use crate::log::{Log, OpenLog, Startup, remove_partition_dir};
+use crate::log::{Log, OpenLog, Startup};
+use crate::own_files::{holds_log, remove_partition_dir};
 use crate::parallel::map_in_parallel;
 
 /// Loading verifies this much, in equal shares for the logs. The scrub finds damage to the others later.
@@ -28,7 +29,7 @@ pub struct LoadedLogs<D: Disk = DynDisk> {
     pub high_watermarks: PartitionOffsets,
     /// Directories of deleted partitions that loading removed.
     pub removed: Vec<String>,
-    /// Ignored directories: `-future`, `-stray` and unrecognized names.
+    /// Ignored directories: `-future`, `-moved`, `-stray`, and those of users.
     pub left_alone: Vec<String>,
 }
 
@@ -84,7 +85,12 @@ impl<D: Disk> LogDir<D> {
                 continue;
             }
             match dir_kind(&entry.name) {
-                DirKind::Partition(partition) => {
+                // A checkpoint shows a partition that has lost every file.
+                DirKind::Partition(partition)
+                    if points.contains_key(&partition)
+                        || loaded.high_watermarks.contains_key(&partition)
+                        || holds_log(&self.disk, &self.path.join(&entry.name))? =>
+                {
                     if self.clean_shutdown.is_none()
                         && let Some(high_watermark) = commit_copy(self, &partition)?
                     {
@@ -112,7 +118,7 @@ impl<D: Disk> LogDir<D> {
                     remove_partition_dir(&self.disk, &self.path.join(&entry.name))?;
                     loaded.removed.push(entry.name);
                 }
-                DirKind::Future | DirKind::Stray | DirKind::Other => {
+                DirKind::Partition(_) | DirKind::SetAside | DirKind::Other => {
                     loaded.left_alone.push(entry.name);
                 }
             }
@@ -138,6 +144,7 @@ impl<D: Disk> LogDir<D> {
             loaded.logs.push(log.cast());
         }
         if has_lost_committed {
+            self.set_incarnations(&[]);
             // The records that replace the lost ones must not count as committed either.
             self.write_high_watermarks(&loaded.high_watermarks)?;
         }

@@ -94,6 +94,9 @@ impl Entry {
             ("missing", &[epoch, offset, _]) => (Kind::CopyRequest, 0, offset, epoch),
             _ => return None,
         };
+        if kind.is_segment() && !stem.split('-').take(2).all(files::is_offset) {
+            return None;
+        }
         let writer = numbers.get(if kind.is_segment() { 4 } else { 2 }).copied();
         let epoch = LeaderEpoch(epoch.try_into().ok()?);
         let (pairs, _) =

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use protocol::{LeaderEpoch, Offset};
 use replication::time::Now;
 
-use super::{Kind, Listing, RemoteError, RemoteLog, Tier, rules};
-use crate::disk::{Disk, OpenMode};
+use super::{Entry, Kind, Listing, RemoteError, RemoteLog, Tier, rules};
+use crate::disk::{DirEntry, Disk, OpenMode};
 use crate::error::{IoContext, Result};
-use crate::log::{MANIFEST, RemoteSegment, Upload, remove_partition_dir};
+use crate::log::{MANIFEST, RemoteSegment, Upload};
+use crate::own_files::{Own, copy_layout, remove_own_dir};
 use crate::segment::remove_if_exists;
 use crate::{checkpoint, files};
 
@@ -37,6 +38,20 @@ pub struct Copied {
     pub timestamp_ms: Option<i64>,
 }
 
+/// The layout of a [`Tier::topic_dir`].
+fn topic_layout(entry: &DirEntry) -> Option<Own> {
+    (entry.is_dir && entry.name.parse::<u32>().is_ok()).then_some(Own::Dir(partition_layout))
+}
+
+/// The layout of a partition's directory in the tier.
+fn partition_layout(entry: &DirEntry) -> Option<Own> {
+    match (Entry::parse(&entry.name)?.kind.is_segment(), entry.is_dir) {
+        (true, true) => Some(Own::Dir(copy_layout)),
+        (false, false) => Some(Own::File),
+        _ => None,
+    }
+}
+
 impl Tier {
     fn require(&self, path: &Path) -> Result<(), RemoteError> {
         let exists = self.disk.exists(path).at("stat", path)?;
@@ -51,7 +66,7 @@ impl Tier {
     /// Removes a [`Tier::topic_dir`]. Returns false if there is none.
     pub fn delete_topic(&self, dir: &Path) -> Result<bool> {
         let exists = self.disk.exists(dir).at("stat", dir)?;
-        remove_partition_dir(&self.disk, dir).map(|()| exists)
+        remove_own_dir(&self.disk, dir, topic_layout).map(|()| exists)
     }
 
     /// Creates an empty file, and syncs this many of the directories above it.
@@ -107,16 +122,16 @@ impl Listing {
             match entry.kind {
                 _ if !rules::is_obsolete(entry, leader, start) => {}
                 Kind::Claim | Kind::CopyRequest => drop(remove_if_exists(disk, &dir.join(name))?),
-                Kind::Deleting => remove_partition_dir(disk, &dir.join(name))?,
+                Kind::Deleting => remove_own_dir(disk, &dir.join(name), copy_layout)?,
                 Kind::Segment | Kind::Copying => {
                     // The rename comes first, so that nobody reads or commits a part of it.
                     let path = dir.join(name);
                     let deleted = path.with_extension(files::DELETED);
-                    remove_partition_dir(disk, &deleted)?;
+                    remove_own_dir(disk, &deleted, copy_layout)?;
                     disk.rename(&path, &deleted).at("rename", &path)?;
                     on_deleted(&path, entry.kind == Kind::Segment);
                     self.sync()?;
-                    remove_partition_dir(disk, &deleted)?;
+                    remove_own_dir(disk, &deleted, copy_layout)?;
                 }
             }
         }

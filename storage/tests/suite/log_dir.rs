@@ -68,17 +68,18 @@ fn r07_a_broker_with_a_tier_rebuilds_the_indexes_of_an_unmarked_log_and_truncate
 
 #[test]
 fn rejects_unformatted_directory_that_holds_data() {
-    for (name, is_dir) in [
-        ("orders-0", true),
-        (".orders-0", true),
-        ("__cluster_metadata-0", true),
-        ("documents", true),
-        (checkpoint::CLEAN_SHUTDOWN, false),
-        (checkpoint::HIGH_WATERMARKS, false),
+    for file in [
+        "orders-0/00000000000000000000.log",
+        ".orders-0/partition.metadata",
+        "__cluster_metadata-0/hard-state",
+        "data/meta.properties",
+        checkpoint::CLEAN_SHUTDOWN,
+        checkpoint::HIGH_WATERMARKS,
     ] {
         let root = tempfile::tempdir().expect("temporary directory");
-        let path = root.path().join(name);
-        if is_dir { std::fs::create_dir(path) } else { std::fs::write(path, "") }.expect("created");
+        let (path, name) = (root.path().join(file), file.split('/').next().unwrap());
+        std::fs::create_dir_all(path.parent().unwrap()).expect("created");
+        std::fs::write(path, "").expect("created");
         let rejected = open(root.path());
         assert!(
             matches!(&rejected, Err(LogDirError::NotFormatted { found, .. }) if found == name),
@@ -121,17 +122,18 @@ fn load_restores_log_start_offsets_and_high_watermarks() {
     }
     dir.shut_down(loaded.logs.iter_mut(), &high_watermarks, BrokerEpoch(5)).expect("stops");
     drop((dir, loaded));
-    std::fs::create_dir(root.path().join("t-3.00ff-delete")).expect("created");
-    std::fs::write(root.path().join("t-3.00ff-delete/00000000000000000000.log"), "x")
+    let deleted = format!("t-3.{:032x}.1-delete", 255);
+    std::fs::create_dir(root.path().join(&deleted)).expect("created");
+    std::fs::write(root.path().join(&deleted).join("00000000000000000000.log"), "x")
         .expect("created");
     std::fs::create_dir(root.path().join("notes")).expect("created");
 
     let dir = open(root.path()).expect("opens");
     let loaded = dir.load(options(&config_of), now(1)).expect("loads");
     assert_eq!(loaded.high_watermarks, high_watermarks);
-    assert_eq!(loaded.removed, ["t-3.00ff-delete"]);
+    assert_eq!(loaded.removed, [deleted.as_str()]);
     assert_eq!(loaded.left_alone, ["notes"]);
-    assert!(!root.path().join("t-3.00ff-delete").exists());
+    assert!(!root.path().join(deleted).exists());
     for log in &loaded.logs {
         assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(4), Offset(9)));
         assert_eq!((log.topic_id(), log.recovery_point()), (Some(ID), Offset(9)));

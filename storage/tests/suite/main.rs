@@ -27,3 +27,4 @@ mod tier_absence;
 mod tier_damage;
 mod tiered;
 mod truncation;
+mod users_files;

@@ -7,15 +7,19 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use broker::config::{BrokerConfig, merge};
-use broker::host::FAULT_DIR_KEY;
+use broker::host::{FAULT_DIR_KEY, INITIAL_VOTERS_FILE};
+use controller::quorum::is_metadata_file;
 use storage::faults::FaultDir;
-use storage::{RealDisk, checkpoint};
+use storage::own_files::{Own, find_stored_data, remove_own_dir, wipe_log_dir};
+use storage::{METADATA_DIR, RealDisk, TemporaryDisk, checkpoint};
 use testkit_model::snapshot::Node;
 
 use crate::{MAX_LATENCY, NodeId, NodeLaunch, Supervisor};
 
 /// Extension of a log directory during an injected failure. It persists in data directories.
 const FAILED_DIR_EXTENSION: &str = "taken-away";
+/// The contents of the file that takes its place.
+const PLACEHOLDER: &str = "placeholder for a log directory with an injected failure\n";
 
 impl NodeLaunch {
     /// Enables disk faults. Those of an earlier run end, and existing files count as synced.
@@ -87,7 +91,7 @@ impl Supervisor {
         );
         ensure!(dir.is_dir(), "{} has already failed", dir.display());
         fs::rename(dir, failed_path(dir))?;
-        fs::write(dir, "placeholder for a log directory with an injected failure\n")?;
+        fs::write(dir, PLACEHOLDER)?;
         Ok(())
     }
 
@@ -100,7 +104,7 @@ impl Supervisor {
         let mut repaired = self.end_io_faults(node)?;
         for dir in self.log_dirs(node)? {
             if Self::is_disk_failed(&dir) {
-                if dir.is_file() {
+                if fs::read(&dir).is_ok_and(|text| PLACEHOLDER.as_bytes().starts_with(&text)) {
                     fs::remove_file(&dir)?;
                 }
                 fs::rename(failed_path(&dir), &dir)?;
@@ -133,7 +137,7 @@ impl Supervisor {
 
     /// Replaces a node's disk with an empty, healthy one: crashes the node, unless it is already
     /// down, ends its disk faults, and deletes its logs and its metadata log. Changes nothing if
-    /// the node is configured with a directory that holds someone else's files.
+    /// the node is configured with a directory that holds another node's data.
     pub(crate) fn wipe(&mut self, node: NodeId) -> Result<()> {
         let spec = self.launch_of(node)?;
         let (dirs, faults) = (spec.data_dirs()?, spec.fault_dir());
@@ -143,7 +147,7 @@ impl Supervisor {
         self.kill_if_running(node)?;
         self.repair_disk(node)?;
         for dir in &dirs {
-            delete_contents(dir).with_context(|| format!("cannot wipe {}", dir.display()))?;
+            delete_own_files(dir).with_context(|| format!("cannot wipe {}", dir.display()))?;
         }
         Ok(faults.map_or(Ok(()), |faults| faults.mark_all_synced())?)
     }
@@ -167,17 +171,7 @@ impl Supervisor {
 }
 
 fn failed_path(dir: &Path) -> PathBuf {
-    dir.with_extension(FAILED_DIR_EXTENSION)
-}
-
-/// The entries of `dir`, except the one that belongs to a mounted file system.
-fn entries(dir: &Path) -> std::io::Result<Vec<fs::DirEntry>> {
-    let mut entries: Vec<fs::DirEntry> = match fs::read_dir(dir) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-        listing => listing?.collect::<Result<_, _>>()?,
-    };
-    entries.retain(|entry| entry.file_name() != "lost+found");
-    Ok(entries)
+    dir.with_added_extension(FAILED_DIR_EXTENSION)
 }
 
 /// `log.dirs` can name any path. Outside the node's own directory, only `meta.properties` shows
@@ -187,14 +181,15 @@ fn check_owner(dir: &Path, node: NodeId, node_dir: &Path) -> Result<()> {
         (Ok(dir), Ok(node_dir)) => dir != node_dir && dir.starts_with(node_dir),
         _ => false,
     };
-    if is_in_node_dir
-        || entries(dir).with_context(|| format!("cannot list {}", dir.display()))?.is_empty()
-    {
+    if is_in_node_dir || !dir.exists() {
         return Ok(());
     }
-    let meta = checkpoint::read_meta_properties(&RealDisk, dir)?;
+    let is_owner = match checkpoint::read_meta_properties(&RealDisk, dir)? {
+        Some(meta) => meta.node_id.get() == node,
+        None => find_stored_data(&RealDisk, dir)?.is_none(),
+    };
     ensure!(
-        meta.is_some_and(|meta| meta.node_id.get() == node),
+        is_owner,
         "cannot wipe {}: it has no meta.properties of node {node}; correct log.dirs, or delete \
          the files yourself",
         dir.display()
@@ -202,16 +197,21 @@ fn check_owner(dir: &Path, node: NodeId, node_dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Keeps `dir` itself, which may be a mount point or a link. Links inside it are not followed.
-fn delete_contents(dir: &Path) -> std::io::Result<()> {
-    for entry in entries(dir)? {
-        if entry.file_type()?.is_dir() {
-            fs::remove_dir_all(entry.path())?;
-        } else {
-            fs::remove_file(entry.path())?;
-        }
+/// Keeps `dir` itself, which may be a mount point or a link, and the files of users.
+fn delete_own_files(dir: &Path) -> Result<()> {
+    if !dir.exists() {
+        return Ok(());
     }
-    Ok(())
+    // A wipe need not survive a crash of the machine, and a sync for each partition is slow.
+    let disk = TemporaryDisk::default();
+    remove_own_dir(&disk, &dir.join(METADATA_DIR), |entry| {
+        (!entry.is_dir && is_metadata_file(&entry.name)).then_some(Own::File)
+    })?;
+    let voters = dir.join(INITIAL_VOTERS_FILE);
+    if voters.is_file() {
+        fs::remove_file(voters)?;
+    }
+    Ok(wipe_log_dir(&disk, dir)?)
 }
 
 #[cfg(test)]
@@ -224,6 +224,8 @@ mod tests {
         let check = |node| check_owner(other.path(), node, node_dir.path());
         check(1).unwrap();
         fs::write(other.path().join("notes.txt"), "keep").unwrap();
+        check(1).unwrap();
+        fs::write(other.path().join(checkpoint::HIGH_WATERMARKS), "").unwrap();
         assert!(check(1).unwrap_err().to_string().contains("no meta.properties of node 1"));
         let meta = "version=1\nnode.id=2\ncluster.id=c\n";
         fs::write(other.path().join("meta.properties"), meta).unwrap();
@@ -234,13 +236,17 @@ mod tests {
     #[test]
     fn wiping_does_not_follow_links() {
         let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        fs::write(other.path().join("notes.txt"), "keep").unwrap();
+        let segment = "00000000000000000000.log";
+        fs::write(other.path().join(segment), "keep").unwrap();
         fs::create_dir(data.path().join("t-0")).unwrap();
-        for link in ["link", "t-0/link"] {
+        fs::write(data.path().join("t-0").join(segment), "").unwrap();
+        for link in ["link", "link-1", "t-0/copy-partial"] {
             std::os::unix::fs::symlink(other.path(), data.path().join(link)).unwrap();
         }
-        delete_contents(data.path()).unwrap();
-        assert!(entries(data.path()).unwrap().is_empty());
-        assert_eq!(fs::read_to_string(other.path().join("notes.txt")).unwrap(), "keep");
+        delete_own_files(data.path()).unwrap();
+        assert!(!data.path().join("t-0").exists());
+        for link in ["link", "link-1", "t-0.kept/copy-partial"] {
+            assert_eq!(fs::read_to_string(data.path().join(link).join(segment)).unwrap(), "keep");
+        }
     }
 }

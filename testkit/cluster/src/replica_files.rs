@@ -70,6 +70,11 @@ pub(crate) fn segment_files(directory: &Path) -> Result<Vec<PathBuf>> {
         .with_context(|| format!("cannot list {}", directory.display()))?
         .filter_map(|entry| entry.ok().map(|entry| entry.path()))
         .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
+        .filter(|path| {
+            path.file_name()
+                .and_then(|name| name.to_str())
+                .is_some_and(storage::own_files::is_numbered_file)
+        })
         .collect();
     segments.sort();
     Ok(segments)

@@ -12,6 +12,7 @@ use protocol::records::{
 };
 use protocol::{Offset, TopicPartition};
 use storage::log_dir::partition_in_other_case;
+use storage::own_files::is_numbered_file;
 use storage::{Disk, DiskFile, DynDisk, OpenMode, checkpoint};
 use testkit_client::intact_batches;
 use testkit_client::inverted_checksum::{CHECKSUM_POSITION, REPAIRABLE_MASK, original_checksum};
@@ -79,9 +80,10 @@ impl ReplicaFiles {
     fn numbered_files(&self) -> Result<Vec<(i64, PathBuf)>> {
         let dir = self.dir();
         let entries = self.disk.list(&dir).context(format!("cannot list {}", dir.display()))?;
-        let numbered = entries.iter().filter_map(|entry| {
-            Some((entry.name.split_once('.')?.0.parse().ok()?, dir.join(&entry.name)))
-        });
+        let numbered =
+            entries.iter().filter(|entry| is_numbered_file(&entry.name)).filter_map(|entry| {
+                Some((entry.name.split_once('.')?.0.parse().ok()?, dir.join(&entry.name)))
+            });
         Ok(numbered.collect())
     }
 
@@ -156,6 +158,7 @@ impl ReplicaFiles {
     pub(crate) fn shorten(&self, end: i64) -> Result<Option<i64>> {
         let disk = &self.disk;
         checkpoint::remove_clean_shutdown(disk, &self.log_dir)?;
+        storage::log_dir::forget_incarnations(disk, &self.log_dir)?;
         let (kept, later): (Vec<_>, Vec<_>) =
             self.numbered_files()?.into_iter().partition(|(offset, _)| *offset <= end);
         let last = kept.iter().rfind(|(_, path)| is_segment(path));

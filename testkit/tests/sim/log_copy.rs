@@ -234,7 +234,7 @@ fn t13_a_leader_removes_the_copy_that_it_had_begun() -> Result<()> {
     serve(&mut simulation, 5, 5)?;
     let has_copy = |simulation: &Simulation| {
         let files = simulation.node(NodeId(5)).disk.files("/".as_ref(), ".log");
-        files.iter().any(|(path, _)| path.parent().is_some_and(|dir| dir.ends_with("copy")))
+        files.iter().any(|(path, _)| path.parent().is_some_and(|dir| dir.ends_with("copy-partial")))
     };
     assert!(has_copy(&simulation));
     simulation.crash(NodeId(4), CrashKind::KeepPageCache)?;

@@ -144,10 +144,12 @@ impl ReplicaManager {
         }
     }
 
-    /// Whether the metadata gives this broker a replica of the partition with this topic id.
+    /// Whether the metadata gives this broker a replica of the partition with this topic id. A user's
+    /// copy of a partition's directory has that id too, but another name.
     pub(super) fn is_assigned(&self, cluster: &ClusterImage, id: &TopicIdPartition) -> bool {
         let image = cluster.partition(id.topic_id, id.topic_partition.partition);
         image.is_some_and(|image| image.replicas.contains(&self.config.node))
+            && cluster.topic_name(id.topic_id) == Some(&id.topic_partition.topic)
     }
 
     /// Removes one replica and stops its fetcher.

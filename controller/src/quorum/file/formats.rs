@@ -5,14 +5,53 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use super::io_error;
 use super::segment::{read_u32, read_u64};
+use super::{io_error, progress, static_voters};
 use crate::quorum::{HardState, QuorumError, QuorumSnapshot};
 
 pub(super) const HARD_STATE: &str = "hard-state";
+pub(crate) const INITIAL_USERS: &str = "initial-scram-users";
 const HARD_STATE_MAGIC: &[u8; 8] = b"HWQVOTE\x01";
 const SNAPSHOT_MAGIC: &[u8; 8] = b"HWQSNAP\x01";
 const SNAPSHOT_HEADER_BYTES: usize = 8 + 8 + 8 + 8 + 4;
+
+pub(super) fn segment_name(sequence: u64) -> String {
+    format!("{sequence:020}.log")
+}
+
+pub(super) fn snapshot_name(index: u64, term: u64) -> String {
+    format!("{index:020}-{term:010}.checkpoint")
+}
+
+fn parse_segment_name(name: &str) -> Option<u64> {
+    let sequence = name.strip_suffix(".log")?.parse().ok()?;
+    (segment_name(sequence) == name).then_some(sequence)
+}
+
+fn parse_snapshot_name(name: &str) -> Option<(u64, u64)> {
+    let (index, term) = name.strip_suffix(".checkpoint")?.split_once('-')?;
+    let (index, term) = (index.parse().ok()?, term.parse().ok()?);
+    (snapshot_name(index, term) == name).then_some((index, term))
+}
+
+/// Whether a file is a segment, a snapshot or the hard state.
+pub(super) fn is_log_file(name: &str) -> bool {
+    name == HARD_STATE || parse_segment_name(name).is_some() || parse_snapshot_name(name).is_some()
+}
+
+/// Whether Highwater writes a file of this name in the metadata log's directory. Any other is a
+/// user's, and is never removed or renamed.
+pub fn is_metadata_file(name: &str) -> bool {
+    if let Some((name, time_ms)) =
+        name.strip_suffix(".stray").and_then(|stem| stem.rsplit_once('.'))
+    {
+        return is_log_file(name) && time_ms.parse::<i64>().is_ok();
+    }
+    let replaced = name.strip_suffix(".tmp").unwrap_or(name);
+    is_log_file(replaced)
+        || replaced == INITIAL_USERS
+        || [progress::FILE, static_voters::FILE].contains(&name)
+}
 
 /// Sorted segments and snapshots in a directory. Listing also deletes leftover temporary files.
 pub(super) struct DirListing {
@@ -28,17 +67,11 @@ impl DirListing {
             let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
                 continue;
             };
-            if name.ends_with(".tmp") {
+            if name.ends_with(".tmp") && is_metadata_file(name) {
                 fs::remove_file(&path).map_err(io_error(&path))?;
-            } else if let Some(stem) = name.strip_suffix(".log") {
-                let sequence = stem.parse::<u64>().ok();
-                names.segments.extend(sequence);
-            } else if let Some((index, term)) =
-                name.strip_suffix(".checkpoint").and_then(|stem| stem.split_once('-'))
-            {
-                let position = index.parse::<u64>().ok().zip(term.parse::<u64>().ok());
-                names.snapshots.extend(position);
             }
+            names.segments.extend(parse_segment_name(name));
+            names.snapshots.extend(parse_snapshot_name(name));
         }
         names.segments.sort_unstable();
         names.snapshots.sort_unstable();

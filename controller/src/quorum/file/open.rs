@@ -8,7 +8,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::Path;
 
-use super::formats::{DirListing, HARD_STATE, decode_hard_state};
+use super::formats::{DirListing, HARD_STATE, decode_hard_state, is_log_file};
 use super::progress::{self, Progress, ProgressFile, ballot};
 use super::{FileQuorumStorage, Segment, corrupt, io_error, segment};
 use crate::quorum::{QuorumError, QuorumStorage};
@@ -46,7 +46,7 @@ fn set_aside(dir: &Path, mut evidence: ProgressFile, now_ms: i64) -> Result<(), 
         evidence.file.sync_data()?;
         for entry in fs::read_dir(dir)? {
             let name = entry?.file_name().to_string_lossy().into_owned();
-            if name == HARD_STATE || name.ends_with(".log") || name.ends_with(".checkpoint") {
+            if is_log_file(&name) {
                 fs::rename(dir.join(&name), dir.join(format!("{name}.{now_ms}.stray")))?;
             }
         }

@@ -12,7 +12,7 @@ use super::retry::retry_on_fd_exhaustion;
 use super::{corrupt, io_error};
 use crate::quorum::QuorumError;
 
-const FILE: &str = "voters";
+pub(super) const FILE: &str = "voters";
 
 /// The configured voters recorded in the metadata log directory `dir`, in ascending order. `None`
 /// until the member has seen a leader, and for a log from a release that did not record them.

@@ -374,7 +374,8 @@ fn r08_a_partition_whose_directory_is_away_gets_no_new_one() {
 #[test]
 fn r08_a_failed_remote_deletion_is_reported_and_stops_no_copy() {
     let (tiered, _) = Tiered::new();
-    std::fs::write(tiered.partition_dir().unwrap().join("0-1-5.deleted"), "no directory").unwrap();
+    let deleted = format!("{:020}-{:020}-5.deleted", 0, 1);
+    std::fs::write(tiered.partition_dir().unwrap().join(deleted), "no directory").unwrap();
     tiered.produce("t", &[16]);
     tiered.advance(INTERVAL_MS);
     assert_eq!((tiered.starts(), tiered.stall()), ((0, 7), Some("storage-error")));
