@@ -46,6 +46,7 @@ pub mod settings;
 pub mod share;
 pub(crate) mod share_settings;
 pub(crate) mod topic_creation;
+mod topic_growth;
 #[doc(hidden)]
 pub mod view;
 
@@ -239,6 +240,7 @@ pub struct Broker {
     /// When this broker was created.
     pub(crate) started_at: Instant,
     producer_expiry: ProducerExpiry,
+    topic_growth: topic_growth::TopicGrowth,
     verifies_transactions: AtomicBool,
     log_reporter: LogReporter,
     strays_removed: Mutex<bool>,
@@ -298,6 +300,7 @@ impl Broker {
             kafka_version: controller::internal::kafka_version_of(replicas.static_configs()),
             scheduler: Scheduler::new(host.clone()),
             producer_expiry: ProducerExpiry::new(&replicas, started_at),
+            topic_growth: topic_growth::TopicGrowth::new(started_at),
             started_at,
             verifies_transactions: AtomicBool::new(config.transactions.verifies),
             config,
@@ -373,6 +376,7 @@ impl Broker {
         let next = self.replicas.on_tick();
         let next = next.min(self.producer_expiry.on_tick(&self.replicas, self.host.clock.now()));
         self.log_reporter.on_tick();
+        self.topic_growth.on_tick(self);
         self.lifecycle.on_dirs_offline(self.replicas.logs().offline_dirs());
         if let Some(writer) =
             self.replicas.remote.as_ref().and_then(|remote| remote.wanted_writer())

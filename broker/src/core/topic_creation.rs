@@ -27,6 +27,7 @@ const AUTO_CREATE_VERSION: i16 = 7;
 const MAX_NAME_LENGTH: usize = 249;
 /// How long after its start a broker waits for others before it lowers a replication factor.
 const CAP_DELAY: Duration = Duration::from_secs(3);
+pub(super) const CAPPED_TOPICS: &str = "highwater.capped.internal.topics";
 const SHARE_STATE_REPLICAS: &str = "share.coordinator.state.topic.replication.factor";
 
 /// A topic name has 1 to 249 letters, digits, dots, dashes or underscores, and is not `.` or `..`.
@@ -105,8 +106,8 @@ fn log_result(topics: &[String], result: Result<ResponseBody, CallError>) {
 }
 
 /// The number of registered brokers, if it limits the replicas of this internal topic.
-fn replica_cap(core: &Broker, name: &str) -> Option<i16> {
-    let topics = core.config_value("highwater.capped.internal.topics")?;
+pub(super) fn replica_cap(core: &Broker, name: &str) -> Option<i16> {
+    let topics = core.config_value(CAPPED_TOPICS)?;
     let brokers = i16::try_from(core.metadata().image.brokers().count()).ok()?;
     // Unless it is set, the share coordinator's factor follows the group coordinator's.
     let follows_groups = name == SHARE_STATE_TOPIC && !is_set(core, SHARE_STATE_REPLICAS);
@@ -118,29 +119,21 @@ fn is_set(core: &Broker, key: &str) -> bool {
     core.replicas.static_configs().contains_key(key)
 }
 
-/// The key and value of an internal topic's replication factor, if the cap lowers it.
-fn lowered_factor(core: &Broker, name: &str) -> Option<(&'static str, i16)> {
-    let config = &core.config;
-    let (key, configured) = match name {
-        GROUP_TOPIC => {
-            ("offsets.topic.replication.factor", config.offsets_topic_replication_factor)
-        }
-        TRANSACTION_TOPIC => (
-            "transaction.state.log.replication.factor",
-            config.transaction_topic_replication_factor,
-        ),
-        SHARE_STATE_TOPIC => {
-            (SHARE_STATE_REPLICAS, core.share_settings.coordinator.topic_replication_factor)
-        }
-        _ => return None,
-    };
-    (replica_cap(core, name)? < configured).then_some((key, configured))
+/// The replication factor that the settings give an internal topic.
+pub(super) fn configured_factor(core: &Broker, name: &str) -> Option<i16> {
+    match name {
+        GROUP_TOPIC => Some(core.config.offsets_topic_replication_factor),
+        TRANSACTION_TOPIC => Some(core.config.transaction_topic_replication_factor),
+        SHARE_STATE_TOPIC => Some(core.share_settings.coordinator.topic_replication_factor),
+        _ => None,
+    }
 }
 
-/// Whether brokers that were started together with this one may still register. A client that races
-/// them would otherwise fix the topic's replicas at too few.
+/// Whether brokers that were started together with this one may still register. Replicas can be added
+/// later, but a client that races those brokers would make this one the leader of every partition.
 fn awaits_brokers(core: &Broker, name: &str) -> bool {
-    lowered_factor(core, name).is_some()
+    let factors = replica_cap(core, name).zip(configured_factor(core, name));
+    factors.is_some_and(|(cap, configured)| cap < configured)
         && core.host.clock.now().monotonic.since(core.started_at) < CAP_DELAY
 }
 
@@ -149,8 +142,8 @@ fn creatable(core: &Broker, name: &str) -> CreatableTopic {
     let broker_value = |key: &str| core.config_value(key);
     let cap = replica_cap(core, name);
     let capped = |replicas: i16| cap.map_or(replicas, |cap| cap.min(replicas));
-    let min_isr = broker_value("transaction.state.log.min.isr")
-        .map(|text| text.parse().map_or(text, |replicas| capped(replicas).to_string()));
+    // A minimum ISR is capped at the partition's replicas (H06), so it rises as they are added.
+    let min_isr = broker_value("transaction.state.log.min.isr");
     let (num_partitions, replication_factor, configs) = match name {
         GROUP_TOPIC => (
             config.offsets_topic_partitions,
@@ -174,7 +167,7 @@ fn creatable(core: &Broker, name: &str) -> CreatableTopic {
         ),
         SHARE_STATE_TOPIC => {
             let settings = &core.share_settings.coordinator;
-            let replicas = capped(settings.topic_replication_factor);
+            let replicas = settings.topic_replication_factor;
             let mut configs = vec![
                 ("compression.type", Some("producer".to_owned())),
                 ("min.insync.replicas", Some(settings.topic_min_isr.min(replicas).to_string())),
@@ -183,17 +176,10 @@ fn creatable(core: &Broker, name: &str) -> CreatableTopic {
                 ("segment.bytes", Some(settings.topic_segment_bytes.to_string())),
             ];
             configs.extend(SHARE_STATE_CONFIGS.map(|(key, value)| (key, Some(value.to_owned()))));
-            (settings.topic_partitions, replicas, configs)
+            (settings.topic_partitions, capped(replicas), configs)
         }
         _ => (config.num_partitions, config.default_replication_factor, Vec::new()),
     };
-    if let Some((key, configured)) = lowered_factor(core, name) {
-        tracing::warn!(
-            "creating {name} with {replication_factor} replica(s) instead of {configured}, because \
-             no more brokers are registered; it will not gain replicas later, so set {key} if the \
-             cluster has more brokers"
-        );
-    }
     let configs = configs.into_iter().filter_map(|(key, value)| {
         Some(CreatableTopicConfig {
             name: key.to_owned(),

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use protocol::ErrorCode;
+use protocol::messages::InitProducerIdRequest;
 use tempfile::TempDir;
 use testkit::client::{Client, CoordinatorType, find_coordinator_request, new_topic_request};
 use testkit::real::free_port_range;
@@ -123,6 +124,7 @@ fn bitnami_variables_serve_under_their_cluster_id() {
     for (key, value) in setup.properties(1).lines().filter_map(|line| line.split_once('=')) {
         command.env(format!("KAFKA_CFG_{}", key.replace('.', "_").to_uppercase()), value);
     }
+    command.env("KAFKA_CFG_NODE_ID", "0");
     let node = Process::spawn(command.env("KAFKA_KRAFT_CLUSTER_ID", "abcdefghijklmnopqrstuv"));
     assert_eq!(setup.cluster_id(1), "abcdefghijklmnopqrstuv");
     assert!(!node.output().contains("configuration "), "{}", node.output());
@@ -170,6 +172,40 @@ fn a_lone_broker_coordinates_groups_without_a_replication_factor() {
         anyhow::ensure!(code == ErrorCode::None, "{code:?}");
         Ok(())
     });
+}
+
+#[test]
+fn internal_topics_of_a_lone_broker_gain_replicas_as_others_join() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let common = setup.voters(1, |_| "127.0.0.1")
+        + "offsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\n";
+    let _first = Process::spawn(&mut setup.serve(1, &common));
+    retry("a transactional producer", || {
+        let mut client = setup.client(1)?;
+        client.call(4, find_coordinator_request(CoordinatorType::Group, "group"))?;
+        client.call(4, find_coordinator_request(CoordinatorType::Transaction, "writer"))?;
+        let request = InitProducerIdRequest {
+            transactional_id: Some("writer".to_owned()),
+            transaction_timeout_ms: 60_000,
+            ..Default::default()
+        };
+        let code = ErrorCode::from_code(client.call(1, request)?.error_code);
+        anyhow::ensure!(code == ErrorCode::None, "{code:?}");
+        Ok(())
+    });
+    let mut others = Vec::new();
+    for id in [2, 3] {
+        let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{}", setup.broker_port(id));
+        let broker_only = format!("{common}process.roles=broker\n{listeners}");
+        others.push(Process::spawn(&mut setup.serve(id, &broker_only)));
+        retry("another replica of both topics", || {
+            let topics = setup.client(1)?.metadata()?.topics;
+            let in_sync = topics.iter().map(|topic| topic.partitions[0].isr_nodes.len());
+            anyhow::ensure!(in_sync.eq([usize::from(id); 2]), "{topics:?}");
+            Ok(())
+        });
+    }
 }
 
 /// The certificate is a self-signed CA without alternative names.

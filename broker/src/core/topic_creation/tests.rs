@@ -68,7 +68,7 @@ fn a_capped_internal_topic_needs_no_more_than_the_registered_brokers() {
     assert_eq!(super::replica_cap(&broker.core, "__consumer_offsets"), None);
     let topic = creatable(&broker.core, "__transaction_state");
     let min_isr = topic.configs.iter().find(|config| config.name == "min.insync.replicas");
-    assert_eq!((topic.replication_factor, min_isr.unwrap().value.as_deref()), (2, Some("3")));
+    assert_eq!((topic.replication_factor, min_isr.unwrap().value.as_deref()), (2, Some("5")));
 }
 
 #[test]
