@@ -39,7 +39,7 @@ impl Scene<'_> {
         if self.decided.is_forgotten {
             let text = "The active controller does not know this partition, so it can never replace its leader.";
             let detail =
-                "The metadata log is lost once a majority of the controllers lose their disks.";
+                "The metadata log is lost once every controller that had it loses its disk.";
             return Explanation::new(Tone::Danger, text.to_owned()).because("Q08", detail);
         }
         let Some(id) = self.decided.leader else { return self.no_leader() };
@@ -107,7 +107,7 @@ impl Scene<'_> {
             running.iter().copied().filter(|it| !eligible.contains(it)).collect();
         if eligible.is_empty() {
             let text = "There is no leader: no replica is known to have every committed record.";
-            let detail = "The controller waits for the last known leader, or compares the logs of the replicas that return.";
+            let detail = "The controller waits for the last known leader. If that may have lost data, it waits for every replica and compares their logs.";
             return danger(text.to_owned()).because("C09", detail);
         }
         let text = format!(
