@@ -168,6 +168,9 @@ impl SaslListener<'_, '_> {
             }
             let lifetime = u64::try_from(self.number(&prefix, "connections.max.reauth.ms")).ok();
             let lifetime = lifetime.filter(|millis| *millis > 0 && !is_controller);
+            if is_controller {
+                self.reject_session_lifetime(&prefix);
+            }
             // SCRAM users are in the metadata, so that mechanism needs no JAAS configuration.
             let is_required = mechanism.scram().is_none();
             let modules = match self.modules(mechanism, is_required) {
@@ -210,6 +213,19 @@ impl SaslListener<'_, '_> {
             }
         }
         general
+    }
+
+    /// The general key is for the broker's listeners, but a controller listener's own would be ignored.
+    fn reject_session_lifetime(&mut self, mechanism_prefix: &str) {
+        for prefix in [mechanism_prefix, ""] {
+            let key = format!("{}{prefix}connections.max.reauth.ms", listener_prefix(self.name));
+            if self.reader.raw(&key).is_some_and(|text| text.parse().is_ok_and(|ms: i64| ms > 0)) {
+                return self.reader.conflict(format!(
+                    "{key} cannot be enforced: connections to controllers authenticate only once; \
+                     remove the setting"
+                ));
+            }
+        }
     }
 
     /// A Java class could refuse passwords that the built-in checks accept.

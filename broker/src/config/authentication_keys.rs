@@ -64,20 +64,16 @@ pub(super) fn why_unused(
         return None;
     }
     let protocols = protocols_in_use(&mut Reader::new(properties), listeners);
-    let mut affected = protocols.iter().filter(|(name, protocol)| {
+    let is_used = protocols.iter().any(|(name, protocol)| {
         protocol.uses_sasl() && (base.is_none() || key.starts_with(&listener_prefix(name)))
     });
-    let Some((first, _)) = affected.next() else {
+    if !is_used {
         let is_implemented = Support::of_broker_key(key).is_some_and(Support::is_implemented);
         return is_implemented.then_some("it applies to no SASL_PLAINTEXT or SASL_SSL listener");
-    };
+    }
     if base.unwrap_or(key) == "sasl.jaas.config" {
         return Some("as in Kafka, a node reads listener.name.LISTENER.MECHANISM.sasl.jaas.config");
     }
-    if key.contains("sasl.oauthbearer.expected.") {
-        return Some("as in Kafka, the audience and issuer of unsecured tokens are not checked");
-    }
-    let is_controller = base.is_some() && listeners.controller_names.contains(first);
-    (is_controller && key.ends_with("connections.max.reauth.ms"))
-        .then_some("connections to controllers authenticate only once")
+    key.contains("sasl.oauthbearer.expected.")
+        .then_some("as in Kafka, the audience and issuer of unsecured tokens are not checked")
 }

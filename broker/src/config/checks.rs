@@ -174,6 +174,19 @@ fn check_sockets(config: &BrokerConfig, reader: &mut Reader<'_>) {
             "it may be 0 only if max.connections.per.ip.overrides is set",
         );
     }
+    // With a limit of 0, the overrides are a list of the hosts that may connect.
+    let is_loopback = |host: &str| {
+        host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+    };
+    if limits.per_ip == 0
+        && let Some(controller) = config.listeners.controller.first()
+        && !is_loopback(&controller.host)
+    {
+        reader.conflict(format!(
+            "max.connections.per.ip=0 cannot be enforced on {controller}: controller listeners \
+             have no connection limits; bind it to loopback, or remove the setting from this node"
+        ));
+    }
     let queued = reader.number("queued.max.request.bytes");
     let frame = config.network.max_request_bytes as i64;
     if queued > 0 && queued < frame {

@@ -225,7 +225,13 @@ pub(super) fn read_protocols(
         });
         match protocol {
             Some((name, protocol)) => {
-                protocols.insert(name, protocol);
+                if protocols.insert(name.clone(), protocol).is_some_and(|other| other != protocol) {
+                    reader.reject(
+                        KEY,
+                        entry,
+                        format!("{name} has two protocols; remove one entry"),
+                    );
+                }
             }
             None => {
                 let names = SecurityProtocol::ALL.map(SecurityProtocol::name).join(", ");

@@ -10,7 +10,7 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | entry points | `sources` collects a node's settings, and `load` turns them into a configuration |
+//! | entry points | `sources` collects a node's settings, `generated_login` adds a login to them, and `load` turns them into a configuration |
 //! | validation | `checks`, `warnings` |
 //! | the whole | `broker_config` |
 //! | one section each | `authentication*`, `listeners`, `tls`, `roles`, `connections`, `network`, `groups`, `transactions`, `observability`, `providers` |
@@ -42,6 +42,8 @@ mod checks;
 mod connections;
 mod endpoint;
 pub mod environment;
+#[cfg(feature = "host")]
+mod generated_login;
 mod groups;
 mod listeners;
 mod load;
@@ -71,6 +73,8 @@ pub(crate) use connections::{ConnectionConfigs, ConnectionQuotas};
 pub(crate) use connections::{limited_listener, reject_controller_limit};
 pub use controller::config::{Redacted, Support, is_sensitive};
 pub use endpoint::{Endpoint, HostAndPort, SecurityProtocol, Voter};
+#[cfg(feature = "host")]
+pub use generated_login::GeneratedLogin;
 pub use listeners::ListenersConfig;
 pub use merge::merge;
 pub use network::{ConnectionLimits, ListenerAddress, NetworkSettings};
@@ -80,7 +84,7 @@ pub(crate) use reader::listener_prefix;
 pub use report::{ConfigErrors, ConfigWarning};
 pub use roles::Roles;
 #[cfg(feature = "host")]
-pub use sources::{Assembled, Sources};
+pub use sources::{Assembled, Sources, read_properties};
 #[cfg(feature = "host")]
 pub use tls::client_tls_settings;
 #[cfg(feature = "host")]

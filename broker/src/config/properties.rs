@@ -83,10 +83,24 @@ pub(super) fn decode(bytes: &[u8]) -> io::Result<String> {
 
 /// Parses the text of a properties file.
 pub fn parse(text: &str) -> Result<BTreeMap<String, String>, PropertiesError> {
-    let mut entries = BTreeMap::new();
+    Ok(entries(text)?.into_iter().map(|entry| (entry.key, entry.value)).collect())
+}
+
+/// One key of a properties file with its value.
+pub(super) struct Entry {
+    /// The 1-based line on which it starts.
+    #[cfg_attr(not(feature = "host"), expect(dead_code))]
+    pub(super) line: usize,
+    pub(super) key: String,
+    pub(super) value: String,
+}
+
+/// The entries in the order of the text, including those that repeat a key.
+pub(super) fn entries(text: &str) -> Result<Vec<Entry>, PropertiesError> {
+    let mut entries = Vec::new();
     for (line, logical) in logical_lines(text) {
         let (key, value) = split_entry(&logical);
-        entries.insert(unescape(key, line)?, unescape(value, line)?);
+        entries.push(Entry { line, key: unescape(key, line)?, value: unescape(value, line)? });
     }
     Ok(entries)
 }

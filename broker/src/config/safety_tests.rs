@@ -52,6 +52,38 @@ fn connection_limits_are_not_silently_ignored_by_controllers() {
 }
 
 #[test]
+fn a_list_of_allowed_hosts_is_not_ignored_by_a_reachable_controller() {
+    let allowed =
+        [("max.connections.per.ip", "0"), ("max.connections.per.ip.overrides", "127.0.0.1:9")];
+    assert_eq!(loaded(&allowed).1, []);
+    let open = ("listeners", "PLAINTEXT://127.0.0.1:9092,CONTROLLER://:9093");
+    let error = refused(&[allowed[0], allowed[1], open]);
+    assert!(error.contains("max.connections.per.ip=0 cannot be enforced"), "{error}");
+}
+
+#[cfg(feature = "host")]
+#[test]
+fn a_session_lifetime_for_the_controller_listener_prevents_startup() {
+    let mut settings = with(&[("connections.max.reauth.ms", "1000")]);
+    GeneratedLogin::new("node").authenticate_node(&mut settings);
+    assert_eq!(BrokerConfig::from_settings(&settings).unwrap().1, []);
+    for mechanism in ["", "plain."] {
+        let key = format!("listener.name.controller.{mechanism}connections.max.reauth.ms");
+        let own = BTreeMap::from([(key.clone(), "1000".to_owned())]);
+        let error = BrokerConfig::from_settings(&merge([&settings, &own])).unwrap_err().to_string();
+        assert!(error.contains(&format!("{key} cannot be enforced")), "{error}");
+    }
+}
+
+#[test]
+fn a_listener_has_only_one_protocol() {
+    let key = "listener.security.protocol.map";
+    loaded(&[(key, "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,CONTROLLER:PLAINTEXT")]);
+    let error = refused(&[(key, "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL,controller:PLAINTEXT")]);
+    assert!(error.contains("CONTROLLER has two protocols"), "{error}");
+}
+
+#[test]
 fn a_broker_does_not_fall_back_to_plaintext_towards_its_controllers() {
     for (map, reason) in [
         ("PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL", "has the protocol SASL_SSL"),

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use security::mtls::PrincipalMapper;
 use security::stores::pem;
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
@@ -56,6 +57,18 @@ fn date_warning(certificate: &Certificate, now: SystemTime) -> Option<String> {
 fn parsed(text: &str) -> Vec<Certificate> {
     let found = pem::certificates(text, "").unwrap_or_default();
     found.iter().filter_map(|der| Certificate::from_der(der).ok()).collect()
+}
+
+/// The subject of a DER certificate, in the form that is a client's principal by default.
+pub fn subject_of(certificate: &[u8]) -> Option<String> {
+    let principal = PrincipalMapper::default().principal(Some(certificate));
+    principal.ok().map(|principal| principal.name().to_owned())
+}
+
+/// The subject of the certificate that a node with these settings presents, if it has one.
+pub fn own_subject(settings: &TlsSettings) -> Option<String> {
+    let chain = pem::certificates(&settings.key_store.as_ref()?.chain, pem::KEY_STORE).ok()?;
+    subject_of(chain.first()?)
 }
 
 /// Checks that a reloaded certificate keeps its distinguished name and all its subject alternative

@@ -14,7 +14,7 @@ pub use build::{cipher_suite_names, client_config, server_config};
 #[cfg(feature = "host")]
 pub(crate) use build::{unavailable_options, validate};
 #[cfg(feature = "host")]
-pub use certificates::{check_names_kept, date_warnings};
+pub use certificates::{check_names_kept, date_warnings, own_subject, subject_of};
 #[cfg(feature = "host")]
 pub use error::TlsError;
 pub use settings::{ClientAuth, KeyStore, TlsSettings};

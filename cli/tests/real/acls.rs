@@ -12,13 +12,15 @@ use protocol::messages::{
     AlterUserScramCredentialsRequest, CreateAclsRequest, CreateTopicsRequest,
     DescribeQuorumRequest, describe_quorum_request,
 };
-use testkit::client::{Client, Mechanism};
+use testkit::client::{Client, Mechanism, create_topic_request};
 
 use crate::support::clients::{run_client, script};
-use crate::support::process::stdout_of;
+use crate::support::process::{Process, stdout_of};
 use crate::support::secured::{AUTHORIZER, Secured, Setup, login, node_jaas};
-use crate::support::{kafka, permit, retry, workspace_root};
+use crate::support::topics::{connect_to_leader, produce};
+use crate::support::{BINARY, cluster, kafka, permit, retry, workspace_root};
 
+const VOTERS: &str = "controller.quorum.voters";
 const TOPIC: i8 = 2;
 const GROUP: i8 = 3;
 const ALL: i8 = 2;
@@ -140,6 +142,64 @@ fn a_broker_joins_only_if_its_principal_has_cluster_action() {
         ensure!(admin.metadata()?.brokers.len() == 2, "{}", joining.process(1).output());
         Ok(())
     });
+}
+
+#[test]
+fn a_plaintext_controller_listener_denies_a_broker_until_both_use_sasl() {
+    let _permit = permit::shared();
+    let mut node = Secured::prepare(Setup { settings: &AUTHORIZER, ..Setup::default() });
+    let file = node.properties_file(1);
+    let secured = std::fs::read_to_string(&file).expect("the properties");
+    let plaintext = secured.replace("CONTROLLER:SASL_PLAINTEXT", "CONTROLLER:PLAINTEXT");
+    std::fs::write(&file, plaintext).expect("written");
+    node.start_node(1);
+    node.process(1).wait_for_output("give the controller listener SASL");
+    assert!(!node.process(1).output().contains("broker 1 registered"));
+
+    std::fs::write(&file, secured).expect("written");
+    node.start_node(1);
+    node.wait_until_all_live();
+}
+
+#[test]
+fn supervised_nodes_log_in_to_each_other_and_a_broker_without_credentials_cannot_join() {
+    let _permit = permit::shared();
+    for (has_proxy, is_in_process) in [(false, false), (true, false), (true, true)] {
+        let builder = cluster().brokers(2).with_faults(has_proxy);
+        let builder = if is_in_process { builder.in_one_process() } else { builder };
+        let builder = builder.set(AUTHORIZER[0].0, AUTHORIZER[0].1);
+        let cluster = builder.set("allow.everyone.if.no.acl.found", true).start().unwrap();
+        let mut client = cluster.client(1).unwrap();
+        // Any ACL on the cluster takes ClusterAction away from the anonymous user.
+        allow_alice(&mut client, &[(DESCRIBE, 4, "kafka-cluster")]);
+        let request = create_topic_request("t", &[&[1, 2]], &[("min.insync.replicas", "2")]);
+        assert_eq!(client.call(5, request).unwrap().topics[0].error_code, 0);
+        produce(&mut connect_to_leader(&cluster.address(1), "t").1, "t", 0, &[b"record"]);
+
+        let data = tempfile::tempdir().unwrap();
+        let mut command = Command::new(BINARY);
+        command.arg("serve");
+        for setting in [
+            "node.id=9".to_owned(),
+            "process.roles=broker".to_owned(),
+            "listeners=PLAINTEXT://127.0.0.1:0".to_owned(),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            // With the fault proxy, these are its addresses.
+            format!("{VOTERS}={}", cluster.settings(1).unwrap()[VOTERS]),
+            format!("log.dirs={}", data.path().display()),
+        ] {
+            command.args(["--set", &setting]);
+        }
+        let mut outsider = Process::spawn(&mut command);
+        outsider.wait_for_output("waiting for a controller to provide the cluster id");
+        if !is_in_process {
+            retry("the refusal", || {
+                ensure!(cluster.output(1).contains("the peer did not authenticate"));
+                Ok(())
+            });
+        }
+        assert_eq!(client.metadata().unwrap().brokers.len(), 2);
+    }
 }
 
 /// A node where Alice owns the topics and groups named `ok*`, and may only describe `listed`.

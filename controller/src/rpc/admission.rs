@@ -100,13 +100,13 @@ impl Admission {
             None => Transport::Plain(socket),
         };
         let principal = match self.acceptor.as_ref().map(|acceptor| &acceptor.authentication) {
-            None => None,
-            Some(authentication) => Some(match &authentication.sasl {
+            None => Principal::ANONYMOUS,
+            Some(authentication) => match &authentication.sasl {
                 Some(settings) => self.authenticate(&mut stream, peer, settings).await?,
                 None => {
                     authentication.mapper.principal(stream.peer_certificate()).or_else(refuse)?
                 }
-            }),
+            },
         };
         self.read_preface(&mut stream, peer).await?;
         let caller = Caller { principal, address: peer.ip().to_canonical() };

@@ -1,9 +1,10 @@
 //! Authorizes gRPC callers. Replicating, reading the metadata log and acting for a client all need
-//! ClusterAction on the cluster. A listener without authentication trusts anyone.
+//! ClusterAction on the cluster. As in Kafka, a caller without credentials is `User:ANONYMOUS`.
 
 use std::sync::Arc;
 
 use protocol::ErrorCode;
+use security::Principal;
 use security::acl::{AclSet, Authorizer, Client, Operation};
 use tonic::{Request, Status};
 
@@ -40,7 +41,7 @@ impl CallerPolicy {
 
 /// The check for one call. A stream repeats it, so that revoking the permission ends the stream.
 pub(super) struct CallerCheck {
-    /// `None` if there is no authorizer or the listener does not authenticate.
+    /// `None` if there is no authorizer.
     subject: Option<(Arc<CallerPolicy>, Client)>,
     method: &'static str,
 }
@@ -51,10 +52,12 @@ impl CallerCheck {
         request: &Request<T>,
         method: &'static str,
     ) -> Self {
-        let client = request.extensions().get::<Caller>().and_then(|caller| {
-            Some(Client { principal: caller.principal.clone()?, address: Some(caller.address) })
-        });
-        Self { subject: policy.cloned().zip(client), method }
+        let caller = request.extensions().get::<Caller>();
+        let client = Client {
+            principal: caller.map_or(Principal::ANONYMOUS, |caller| caller.principal.clone()),
+            address: caller.map(|caller| caller.address),
+        };
+        Self { subject: policy.map(|policy| (Arc::clone(policy), client)), method }
     }
 
     pub(super) fn run(&self) -> Result<(), Status> {
@@ -66,9 +69,13 @@ impl CallerCheck {
             return Ok(());
         }
         let (code, principal) = (DENIED.kafka_name(), client.principal.to_string());
-        let remedy = match is_loaded {
-            true => "allow it ClusterAction on the cluster, or add it to super.users",
-            false => "until the controller has loaded the ACLs, it admits only super.users",
+        let remedy = if client.principal == Principal::ANONYMOUS {
+            "with an authorizer, a node needs ClusterAction, so give the controller listener SASL \
+             or client certificates on every node, and add the nodes' principal to super.users"
+        } else if is_loaded {
+            "allow it ClusterAction on the cluster, or add it to super.users"
+        } else {
+            "until the controller has loaded the ACLs, it admits only super.users"
         };
         Err(Status::permission_denied(format!("{code}: {principal:?} is denied; {remedy}")))
     }
@@ -84,7 +91,6 @@ pub(super) fn is_denial(status: &Status) -> bool {
 #[cfg(test)]
 mod tests {
     use protocol::{LeaderEpoch, NodeId};
-    use security::Principal;
     use security::acl::{Acl, CLUSTER_NAME, ResourceType, STANDARD_AUTHORIZER};
 
     use super::*;
@@ -98,9 +104,9 @@ mod tests {
             [("authorizer.class.name", STANDARD_AUTHORIZER), ("super.users", "User:root")];
         let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let policy = CallerPolicy::new(&settings.into(), MonotonicClock::start()).unwrap();
-        let checks = [None, Some("root"), Some("broker"), Some("alice")].map(|user| {
+        let checks = ["ANONYMOUS", "root", "broker", "alice"].map(|user| {
             let mut request = Request::new(());
-            let (principal, address) = (user.map(Principal::user), [127, 0, 0, 1].into());
+            let (principal, address) = (Principal::user(user), [127, 0, 0, 1].into());
             request.extensions_mut().insert(Caller { principal, address });
             CallerCheck::new(Some(&policy), &request, "Test")
         });
@@ -128,8 +134,8 @@ mod tests {
         );
         let (grant, revoke) =
             (AccessControlEntry::adding(&acl), AccessControlEntry::removing(&acl));
-        assert_eq!(admitted_after(grant.clone(), 1), [true, true, false, false], "still loading");
-        assert_eq!(admitted_after(grant, 2), [true, true, true, false]);
-        assert_eq!(admitted_after(revoke, 2), [true, true, false, false]);
+        assert_eq!(admitted_after(grant.clone(), 1), [false, true, false, false], "still loading");
+        assert_eq!(admitted_after(grant, 2), [false, true, true, false]);
+        assert_eq!(admitted_after(revoke, 2), [false, true, false, false]);
     }
 }

@@ -168,7 +168,7 @@ impl Control for Service {
     }
 
     async fn call(&self, request: Request<CallRequest>) -> Result<Response<CallResponse>, Status> {
-        let caller = CallerCheck::new(self.handle.policy.as_ref(), &request, "a controller call");
+        CallerCheck::new(self.handle.policy.as_ref(), &request, "a controller call").run()?;
         let id = request.metadata().get(REQUEST_ID_HEADER);
         let id = id.and_then(|header| header.to_str().ok()?.parse().ok()).map(RequestId);
         let request = request.into_inner();
@@ -178,7 +178,6 @@ impl Control for Service {
             let body = DescribeClusterResponse { cluster_id, ..Default::default() };
             return Ok(Response::new(self.success_response(0, &body.into())));
         }
-        caller.run()?;
         self.check_cluster(&request.cluster_id)?;
         let version = i16::try_from(request.api_version).unwrap_or(-1);
         let api_key = i16::try_from(request.api_key).ok().and_then(ApiKey::from_i16);

@@ -343,3 +343,48 @@ async fn controllers_that_stop_together_do_not_wait_for_each_other_to_take_over(
         stopped.expect("no panic").expect("stops cleanly");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_rpc_on_a_plaintext_listener_needs_cluster_action() {
+    use controller::rpc::proto::control_client::ControlClient;
+    use controller::rpc::proto::{CallRequest, MetadataRequest, RaftFrame};
+    use protocol::ApiKey;
+
+    for (super_user, is_allowed) in [("User:admin", false), ("User:ANONYMOUS", true)] {
+        let mut cluster = start(1).await;
+        register(&cluster.client(), 1).await;
+        cluster.stop_all().await;
+        let mut config = config(NodeId(1), &cluster);
+        let properties = &mut config.node.state.properties;
+        properties
+            .insert("authorizer.class.name".into(), security::acl::STANDARD_AUTHORIZER.into());
+        properties.insert("super.users".into(), super_user.into());
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("http://{}", listener.local_addr().expect("an address"));
+        let host = start_untraced(config, listener).await;
+        host.handle().status().wait_for(|status| status.is_active).await.expect("a leader");
+
+        let channel = tonic::transport::Endpoint::from_shared(url).expect("a URL").connect_lazy();
+        let mut client = ControlClient::new(channel);
+        let call = |cluster_id: &str, key: ApiKey| CallRequest {
+            cluster_id: cluster_id.to_owned(),
+            api_key: key as i32,
+            ..Default::default()
+        };
+        let frame =
+            RaftFrame { cluster_id: CLUSTER.into(), from: 1, more: true, ..Default::default() };
+        let log = MetadataRequest { cluster_id: CLUSTER.into(), from_offset: 0, node_id: 9 };
+        for (rpc, error) in [
+            ("discovery", client.call(call("", ApiKey::DescribeCluster)).await.err()),
+            ("registration", client.call(call(CLUSTER, ApiKey::BrokerRegistration)).await.err()),
+            ("forwarding", client.call(call(CLUSTER, ApiKey::CreateAcls)).await.err()),
+            ("metadata", client.metadata(log).await.err()),
+            ("Raft", client.raft(tokio_stream::iter([frame])).await.err()),
+        ] {
+            let denial = "CLUSTER_AUTHORIZATION_FAILED: \"User:ANONYMOUS\" is denied";
+            let is_denied = error.as_ref().is_some_and(|error| error.message().starts_with(denial));
+            assert!(if is_allowed { error.is_none() } else { is_denied }, "{rpc}: {error:?}");
+        }
+        host.stop().await.expect("stops cleanly");
+    }
+}

@@ -3,11 +3,10 @@
 use std::path::PathBuf;
 
 use controller::config::{ConfigError, split_list};
-use controller::internal::redact;
 
 use super::inputs::{Settings, Sources, is_set, read_secret, tls_listeners};
 use crate::config::endpoint::Voter;
-use crate::config::environment::{BITNAMI_PREFIX, IMAGE_VARIABLES, key_of_variable};
+use crate::config::environment::{BITNAMI_PREFIX, IMAGE_VARIABLES};
 use crate::config::reader::listener_prefix;
 
 const MOUNTED_DIR: &str = "/bitnami/kafka/config";
@@ -18,23 +17,6 @@ pub(super) fn is_in_use(sources: &Sources) -> bool {
     let is_marker = |name: &str| ["ALLOW_PLAINTEXT_LISTENER", "KAFKA_ENABLE_KRAFT"].contains(&name);
     let mut names = sources.variables.keys();
     names.any(|name| name.starts_with(BITNAMI_PREFIX) || sources.is_container && is_marker(name))
-}
-
-/// A warning for each `KAFKA_X` that a `KAFKA_CFG_X` overrides with another value.
-pub(super) fn overridden_variables(sources: &Sources) -> Vec<String> {
-    let (bitnami, plain): (Vec<_>, Vec<_>) =
-        sources.variables.iter().partition(|(name, _)| name.starts_with(BITNAMI_PREFIX));
-    let mut warnings = Vec::new();
-    for (name, value) in bitnami {
-        let Some(key) = key_of_variable(name) else { continue };
-        for (other, ignored) in &plain {
-            if key_of_variable(other).as_ref() == Some(&key) && ignored.trim() != value.trim() {
-                let (value, ignored) = (redact(&key, value), redact(&key, ignored));
-                warnings.push(format!("{name}={value:?} overrides {other}={ignored:?}"));
-            }
-        }
-    }
-    warnings
 }
 
 /// Replaces each `<name>_FILE` variable with `<name>` and the file's content.

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use controller::config::{ConfigError, split_list};
 
+use super::conflicts;
 use crate::config::endpoint::{Endpoint, HostAndPort};
 use crate::config::{environment, properties};
 
@@ -16,8 +17,8 @@ pub(super) type Settings = BTreeMap<String, String>;
 /// ```
 /// use broker::config::Sources;
 ///
-/// let sources = Sources::new([("KAFKA_CFG_NODE_ID".into(), "3".into())])?;
-/// assert_eq!(sources.assemble()?.settings["node.id"], "3");
+/// let sources = Sources::new([("KAFKA_CFG_NODE_ID".into(), "0".into())])?;
+/// assert_eq!(sources.assemble()?.settings["node.id"], "0");
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone)]
@@ -62,13 +63,17 @@ impl Sources {
     }
 }
 
-pub(super) fn read_properties(path: &std::path::Path) -> Result<Settings, ConfigError> {
-    properties::read_file(path).map_err(|error| {
-        ConfigError::Conflict(match error {
-            properties::PropertiesError::Unreadable { .. } => error.to_string(),
-            _ => format!("{}: {error}", path.display()),
-        })
-    })
+/// Reads the properties file of a node.
+///
+/// # Errors
+/// It is unreadable or malformed, or has two values for a security or durability setting.
+pub fn read_properties(path: &std::path::Path) -> Result<Settings, ConfigError> {
+    let invalid = |cause: String| ConfigError::Conflict(format!("{}: {cause}", path.display()));
+    let text = properties::read_text(path);
+    let text = text.map_err(|error| ConfigError::Conflict(error.to_string()))?;
+    let entries = properties::entries(&text).map_err(|error| invalid(error.to_string()))?;
+    conflicts::check_lines(&entries).map_err(invalid)?;
+    Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }
 
 /// Reads the file that `variable` names. The error omits the path, because the variable is easily

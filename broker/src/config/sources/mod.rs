@@ -6,6 +6,7 @@
 
 mod apache;
 mod bitnami;
+mod conflicts;
 mod container;
 mod defaults;
 mod inputs;
@@ -16,8 +17,8 @@ use controller::config::{ConfigCatalogue, ConfigError};
 use super::environment;
 use super::merge::merge;
 use defaults::Family;
-pub use inputs::Sources;
-use inputs::{Settings, is_zookeeper_mode, read_properties};
+use inputs::{Settings, is_zookeeper_mode};
+pub use inputs::{Sources, read_properties};
 
 /// The result of [`Sources::assemble`].
 #[derive(Clone)]
@@ -37,7 +38,8 @@ impl Sources {
     /// Reads the files and merges all settings.
     ///
     /// # Errors
-    /// A file that the command line or a variable names is unreadable or malformed.
+    /// A file that the command line or a variable names is unreadable or malformed, or a security
+    /// or durability setting has two values.
     pub fn assemble(mut self) -> Result<Assembled, ConfigError> {
         self.variables.retain(|name, value| !is_blank(name, value));
         bitnami::read_file_variables(&mut self)?;
@@ -63,6 +65,8 @@ impl Sources {
             Family::Bitnami => Settings::new(),
             _ => container::edited_defaults(&self, &given)?,
         };
+        let mut warnings = conflicts::check_variables(&self.variables)?;
+        conflicts::check_empty_variables(&self.variables, &merge([&edited, &file]))?;
         let is_default =
             self.is_container && path.is_none() && keys.is_empty() && edited.is_empty();
         let mut settings = merge([&edited, &file, &bitnami::initial_quorum(&self, &given)?, &keys]);
@@ -77,9 +81,9 @@ impl Sources {
         {
             wurstmeister::bind_both_ports(&self, &mut settings, own.map(|it| it.port), port);
         }
-        let mut warnings = bitnami::overridden_variables(&self);
         if self.is_container || family == Family::Bitnami || is_zookeeper_mode(&settings) {
-            warnings.extend(defaults::apply(&mut settings, family));
+            let first_id = if self.variables.contains_key("KAFKA_CFG_NODE_ID") { 0 } else { 1 };
+            warnings.extend(defaults::apply(&mut settings, family, first_id)?);
         }
         let tls = match family {
             Family::Bitnami => bitnami::tls(&self, &settings)?,

@@ -105,36 +105,94 @@ fn bitnami_names_win_and_bring_the_cluster_id_and_defaults() {
 }
 
 #[test]
-fn a_bitnami_name_that_overrides_another_value_warns_without_secrets() {
+fn a_bitnami_name_that_overrides_an_ordinary_setting_warns_without_secrets() {
     let assembled = Image::new().assemble(&format!(
-        "{APACHE} KAFKA_DEFAULT_REPLICATION_FACTOR=1 KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=3 \
-         KAFKA_NUM_PARTITIONS=2 KAFKA_CFG_NUM_PARTITIONS=2 \
-         KAFKA_SSL_KEY_PASSWORD=hush1 KAFKA_CFG_SSL_KEY_PASSWORD=hush2 \
-         KAFKA_LISTENER_NAME_SASL__SSL_PLAIN_SASL_JAAS_CONFIG=hush3 \
-         KAFKA_CFG_LISTENER_NAME_SASL_SSL_PLAIN_SASL_JAAS_CONFIG=hush4"
+        "{APACHE} KAFKA_NUM_PARTITIONS=1 KAFKA_CFG_NUM_PARTITIONS=3 \
+         KAFKA_MIN_INSYNC_REPLICAS=2 KAFKA_CFG_MIN_INSYNC_REPLICAS=2 \
+         KAFKA_DELETE_TOPIC_ENABLE=True KAFKA_CFG_DELETE_TOPIC_ENABLE=true \
+         KAFKA_LISTENERS=PLAINTEXT://:1 KAFKA_CFG_LISTENERS=PLAINTEXT://:2 \
+         KAFKA_PLUGIN_TOKEN=hush1 KAFKA_CFG_PLUGIN_TOKEN=hush2"
     ));
-    assert_eq!(assembled.settings["default.replication.factor"], "3");
+    assert_eq!(assembled.settings["num.partitions"], "3");
     let mut warnings = assembled.warnings;
     warnings.retain(|warning| warning.contains("overrides"));
     assert_eq!(
         warnings,
         [
-            "KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=\"3\" overrides \
-             KAFKA_DEFAULT_REPLICATION_FACTOR=\"1\"",
-            "KAFKA_CFG_LISTENER_NAME_SASL_SSL_PLAIN_SASL_JAAS_CONFIG=\"[hidden]\" overrides \
-             KAFKA_LISTENER_NAME_SASL__SSL_PLAIN_SASL_JAAS_CONFIG=\"[hidden]\"",
-            "KAFKA_CFG_SSL_KEY_PASSWORD=\"[hidden]\" overrides KAFKA_SSL_KEY_PASSWORD=\"[hidden]\"",
+            r#"KAFKA_CFG_LISTENERS="PLAINTEXT://:2" overrides KAFKA_LISTENERS="PLAINTEXT://:1""#,
+            r#"KAFKA_CFG_NUM_PARTITIONS="3" overrides KAFKA_NUM_PARTITIONS="1""#,
+            r#"KAFKA_CFG_PLUGIN_TOKEN="[hidden]" overrides KAFKA_PLUGIN_TOKEN="[hidden]""#,
         ]
     );
 }
 
 #[test]
-fn a_node_id_alone_is_enough() {
+fn two_variables_for_a_security_or_durability_setting_are_an_error() {
+    for (name, one, other) in [
+        ("AUTHORIZER_CLASS_NAME", security::acl::STANDARD_AUTHORIZER, ""),
+        ("AUTHORIZER_CLASS_NAME", "", security::acl::STANDARD_AUTHORIZER),
+        ("SUPER_USERS", "User:admin", "User:ANONYMOUS"),
+        ("ALLOW_EVERYONE_IF_NO_ACL_FOUND", "false", "true"),
+        ("LISTENERS", "SASL_SSL://:9092", "PLAINTEXT://:9092"),
+        ("LISTENER_SECURITY_PROTOCOL_MAP", "A:SSL", "A:PLAINTEXT"),
+        ("SSL_CLIENT_AUTH", "required", "none"),
+        ("SSL_KEY_PASSWORD", "hush", "HUSH"),
+        ("LISTENER_NAME_A_PLAIN_SASL_JAAS_CONFIG", "hush1", "hush2"),
+        ("CREATE_TOPIC_POLICY_CLASS_NAME", "com.example.Policy", ""),
+        ("ZOOKEEPER_SET_ACL", "true", "false"),
+        ("MIN_INSYNC_REPLICAS", "2", "1"),
+        ("DEFAULT_REPLICATION_FACTOR", "3", "1"),
+        ("UNCLEAN_LEADER_ELECTION_ENABLE", "false", "true"),
+        ("LOG_RETENTION_MS", "-1", "1000"),
+        ("LOG_FLUSH_INTERVAL_MESSAGES", "1", "1000"),
+    ] {
+        let names = [format!("KAFKA_{name}="), format!("KAFKA_CFG_{name}=")];
+        let variables = format!("{APACHE} {}{one} {}{other}", names[0], names[1]);
+        let error = Image::new().sources(&variables).assemble().err().expect(name).to_string();
+        assert!(names.iter().all(|name| error.contains(name)), "{error}");
+        assert!(!error.to_lowercase().contains("hush"), "{error}");
+    }
+}
+
+#[test]
+fn a_variable_overrides_a_security_setting_of_the_file_unless_it_is_empty() {
+    let image = Image::new();
+    let file = format!("{DEFAULT_NODE}authorizer.class.name=a\nsuper.users=User:a");
+    image.write("mnt/shared/config/server.properties", file);
+    let mut sources = image.sources("KAFKA_SUPER_USERS=User:b");
+    sources.overrides.insert("authorizer.class.name".to_owned(), String::new());
+    let settings = sources.assemble().unwrap().settings;
+    assert_eq!([&settings["super.users"], &settings["authorizer.class.name"]], ["User:b", ""]);
+    let error = image.sources("KAFKA_AUTHORIZER_CLASS_NAME=").assemble().err().unwrap().to_string();
+    assert!(error.starts_with("KAFKA_AUTHORIZER_CLASS_NAME is empty"), "{error}");
+}
+
+#[test]
+fn a_file_may_repeat_a_security_or_durability_key_only_if_kafkas_sample_file_has_it() {
+    let image = Image::new();
+    let assemble = |key: &str, one: &str, other: &str| {
+        image.write("mnt/shared/config/server.properties", format!("{key}={one}\n\n{key}={other}"));
+        let assembled = image.sources("").assemble().map_err(|error| error.to_string());
+        assembled.map(|assembled| assembled.settings[key].clone())
+    };
+    for key in ["num.partitions", "offsets.topic.replication.factor"] {
+        assert_eq!(assemble(key, "1", "3").unwrap(), "3");
+    }
+    assert_eq!(assemble("min.insync.replicas", "2", "2").unwrap(), "2");
+    for key in ["authorizer.class.name", "min.insync.replicas", "ssl.key.password"] {
+        let error = assemble(key, "hush", "").unwrap_err();
+        let cause = format!("lines 1 and 3 give two values for {key}");
+        assert!(error.contains(&cause) && !error.contains("hush"), "{error}");
+    }
+}
+
+#[test]
+fn the_first_node_id_alone_is_enough() {
     for (variables, id) in [
         ("KAFKA_ENABLE_KRAFT=yes KAFKA_BROKER_ID= KAFKA_CFG_ZOOKEEPER_CONNECT=", 1),
-        ("ALLOW_PLAINTEXT_LISTENER=yes KAFKA_BROKER_ID=2", 2),
+        ("ALLOW_PLAINTEXT_LISTENER=yes KAFKA_BROKER_ID=1", 1),
         ("KAFKA_CFG_BROKER_ID=3 KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=3@kafka:9093", 3),
-        ("KAFKA_BROKER_ID=4", 4),
+        ("KAFKA_CFG_NODE_ID=0", 0),
     ] {
         let config = Image::new().config(variables);
         assert_eq!((config.node_id.0, config.roles.controller), (id, true), "{variables}");

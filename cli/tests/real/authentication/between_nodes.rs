@@ -130,7 +130,7 @@ fn fault_proxy_classifies_the_messages_of_sasl_links() {
 #[test]
 fn node_with_a_wrong_password_or_protocol_is_refused_and_both_sides_log_why() {
     let _permit = permit::shared();
-    let mut nodes = Secured::prepare(Setup { nodes: 3, ..Setup::default() });
+    let mut nodes = Secured::with(Setup { nodes: 3, ..Setup::default() });
     let file = nodes.properties_file(3);
     let right = std::fs::read_to_string(&file).expect("the properties");
     for (from, to, cause) in [
@@ -138,7 +138,7 @@ fn node_with_a_wrong_password_or_protocol_is_refused_and_both_sides_log_why() {
         ("CONTROLLER:SASL_PLAINTEXT", "CONTROLLER:PLAINTEXT", "the peer did not authenticate"),
     ] {
         std::fs::write(&file, right.replace(from, to)).expect("written");
-        (1..=3).for_each(|node| nodes.start_node(node));
+        nodes.start_node(3);
         nodes.process(1).wait_for_output(cause);
         let own = if to.contains("hush") { "cannot authenticate as" } else { "unexpected SASL" };
         nodes.process(3).wait_for_output(own);

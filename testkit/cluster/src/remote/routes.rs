@@ -22,9 +22,15 @@ pub(super) fn registration(config: &BrokerConfig) -> Result<Registration> {
     );
     let is_plaintext = |endpoint: &&Endpoint| endpoint.protocol == SecurityProtocol::Plaintext;
     let is_inter_broker = |endpoint: &&Endpoint| endpoint.listener == listeners.inter_broker_name;
-    let internal = listeners.advertised.iter().filter(is_inter_broker).chain(&listeners.controller);
-    if let Some(endpoint) = internal.into_iter().find(|endpoint| !is_plaintext(endpoint)) {
-        bail!("links between supervised nodes must be PLAINTEXT, but {endpoint} is not");
+    let mut between_brokers = listeners.advertised.iter().filter(is_inter_broker);
+    if let Some(endpoint) = between_brokers.find(|endpoint| !is_plaintext(endpoint)) {
+        bail!("links between supervised brokers must be PLAINTEXT, but {endpoint} is not");
+    }
+    if let Some(endpoint) = listeners.controller.iter().find(|own| own.protocol.uses_tls()) {
+        bail!(
+            "a supervised controller's listener must be PLAINTEXT or SASL_PLAINTEXT, but {endpoint} \
+             is not"
+        );
     }
     let mut clients = None;
     if config.roles.broker {
