@@ -1,6 +1,7 @@
 //! Translates the settings of a broker in ZooKeeper mode into those of KRaft mode.
 
 use anyhow::{Context, Result, ensure};
+use broker::config::GeneratedLogin;
 use controller::config::{is_printable_key, split_list};
 use controller::stand_in::FIRST_NODE_ID;
 use kafka_tools::zookeeper::ConnectString;
@@ -10,6 +11,8 @@ use crate::settings::Settings;
 const CONNECT: &str = "zookeeper.connect";
 /// Not `CONTROLLER`, which was a common name for the brokers' control plane listener.
 const CONTROLLER_LISTENER: &str = "HIGHWATER_CONTROLLER";
+/// The user as which a broker that serves alone logs in to its own controller.
+const OWN_USER: &str = "highwater-broker";
 /// Keys that have no meaning in KRaft mode, or had none in ZooKeeper mode, besides `zookeeper.*`.
 const OBSOLETE_KEYS: [&str; 10] = [
     "control.plane.listener.name",
@@ -43,6 +46,8 @@ pub(super) struct BrokerSettings {
     /// The lowest id that may be generated.
     pub(super) first_generated_id: i32,
     pub(super) generates_id: bool,
+    /// `zookeeper.set.acl`, with which only authenticated brokers may change the metadata.
+    pub(super) sets_acls: bool,
     pub(super) warnings: Vec<String>,
     /// The KRaft settings, without an id, roles or a quorum.
     rest: Settings,
@@ -74,8 +79,28 @@ impl BrokerSettings {
         // Files raise this as far as it goes, to allow large explicit ids.
         let reserved = take("reserved.broker.max.id").and_then(|text| text.parse::<i32>().ok());
         let first_generated_id = reserved.unwrap_or(1000).saturating_add(1).max(0);
+        let text = |key: &str| rest.get(key).map(|value| value.trim().to_uppercase());
+        // The second key is a variable of Bitnami's.
+        for (key, with_tls) in
+            [("zookeeper.ssl.client.enable", "TRUE"), ("zookeeper.protocol", "SSL")]
+        {
+            ensure!(
+                !text(key).is_some_and(|value| value.ends_with(with_tls)),
+                "{key} cannot be enforced: the connection to {CONNECT} has no TLS. Use KRaft mode \
+                 with a secured controller listener, or remove the setting to connect in plaintext"
+            );
+        }
+        let sets_acls = text("zookeeper.set.acl").is_some_and(|value| value == "TRUE");
         let warnings = modernize(&mut rest);
-        Ok(BrokerSettings { connect, id, first_generated_id, generates_id, warnings, rest })
+        Ok(BrokerSettings {
+            connect,
+            id,
+            first_generated_id,
+            generates_id,
+            sets_acls,
+            warnings,
+            rest,
+        })
     }
 
     /// The complete settings of node `id`.
@@ -104,6 +129,9 @@ impl BrokerSettings {
             ("controller.listener.names".to_owned(), CONTROLLER_LISTENER.to_owned()),
             ("controller.quorum.voters".to_owned(), voters),
         ]);
+        if matches!(quorum, Quorum::Own(_)) {
+            GeneratedLogin::new(OWN_USER).authenticate_node(&mut settings);
+        }
         settings
     }
 }
@@ -118,10 +146,6 @@ fn append(list: &mut String, entry: String) {
 /// Removes or replaces what Kafka 4 no longer accepts, and returns the warnings.
 fn modernize(settings: &mut Settings) -> Vec<String> {
     let mut warnings = Vec::new();
-    let is_true = |key: &str| settings.get(key).is_some_and(|it| it.eq_ignore_ascii_case("true"));
-    if is_true("zookeeper.set.acl") || is_true("zookeeper.ssl.client.enable") {
-        warnings.push("the connection to a ZooKeeper stand-in has no TLS and no SASL".to_owned());
-    }
     let mut removed = Vec::new();
     settings.retain(|key, value| {
         let is_obsolete = OBSOLETE_KEYS.contains(&key.as_str())
@@ -183,6 +207,15 @@ mod tests {
             assert_eq!(config.properties["log.message.timestamp.after.max.ms"], "5");
         }
         assert_eq!(broker.warnings.len(), 2, "{:?}", broker.warnings);
+    }
+
+    #[test]
+    fn tls_to_zookeeper_is_refused() {
+        for text in ["zookeeper.ssl.client.enable=true", "zookeeper.protocol=SASL_SSL"] {
+            let error = parse(text).err().expect(text).to_string();
+            assert!(error.contains("cannot be enforced"), "{error}");
+        }
+        parse("zookeeper.ssl.client.enable=false\nzookeeper.protocol=PLAINTEXT").unwrap();
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub(super) struct ClientPort {
 impl ClientPort {
     pub(super) fn new(server: &Topology, controller_address: HostAndPort) -> ClientPort {
         let mut configuration =
-            format!("clientPort={}\nserverId={}\n", server.clients[0].port, server.id);
+            format!("clientPort={}\nserverId={}\n", server.client.port, server.id);
         for (id, address) in &server.ensemble {
             configuration += &format!("server.{id}={address}\n");
         }

@@ -17,8 +17,8 @@ use protocol::{ErrorCode, NodeId, UnknownTaggedField};
 use storage::{METADATA_DIR, RealDisk, checkpoint};
 
 use super::broker_settings::{BrokerSettings, Quorum};
-use super::free_loopback_port;
 use super::probe::{Service, StandIn, identify};
+use super::{free_loopback_port, security};
 use crate::log_dirs;
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -113,6 +113,13 @@ impl Candidate {
             self.config.log.metadata_dir.display()
         );
         let id = self.id.unwrap_or(self.settings.first_generated_id);
+        // Only one id may begin a cluster, so brokers with distinct ids never form separate ones.
+        ensure!(
+            self.settings.id.is_none_or(|id| id == 1) || self.has_own_metadata(),
+            "change the ZooKeeper image too: {address} is a real ZooKeeper, through which \
+             Highwater brokers cannot form a cluster, and broker {id} may be one of several; if it \
+             is the only one, set broker.id=1"
+        );
         // This must be seen at any log level.
         eprintln!(
             "highwater: {address} is a real ZooKeeper, which Highwater does not use, so broker {id} \
@@ -130,6 +137,9 @@ impl Candidate {
         stand_in: StandIn,
         assembled: &mut Assembled,
     ) -> Result<Option<Membership>> {
+        if self.settings.sets_acls {
+            security::refuse(&["this broker's zookeeper.set.acl".to_owned()])?;
+        }
         let StandIn { cluster_id, voters, absent } = stand_in;
         self.check_cluster(&cluster_id)?;
         let controllers = voters.iter().map(|(id, address)| (NodeId(*id), address.to_string()));

@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | stand-in | `server_config.rs` | finds the images' variables and files |
 //! | | `zoo_cfg.rs` | interprets the keys of `zoo.cfg` |
+//! | | `security.rs` | refuses the settings for TLS and SASL |
 //! | | `data_dir.rs` | volumes, `myid` and the controller's directory |
 //! | | `stand_in.rs` | runs the controller |
 //! | | `client_port.rs` | serves four-letter commands, and passes brokers on to the controller |
@@ -21,6 +22,7 @@ mod data_dir;
 mod join;
 mod probe;
 pub mod scripts;
+mod security;
 mod server_config;
 pub mod stand_in;
 mod zoo_cfg;

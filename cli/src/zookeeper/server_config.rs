@@ -12,18 +12,21 @@ use kafka_tools::zookeeper::ConnectString;
 use storage::METADATA_DIR;
 
 use super::data_dir::{Mounts, default_dir, read_myid};
+use super::security;
 use super::zoo_cfg::{Topology, ignored_keys, value};
 use crate::settings::Settings;
 
 /// Each key with the variables that set it. `myid` is a file in ZooKeeper.
-const VARIABLES: [(&str, &[&str]); 6] = [
+const VARIABLES: [(&str, &[&str]); 5] = [
     ("clientPort", &["ZOOKEEPER_CLIENT_PORT", "ZOO_PORT_NUMBER", "ZOO_PORT"]),
     ("clientPortAddress", &["ZOOKEEPER_CLIENT_PORT_ADDRESS"]),
     ("dataDir", &["ZOOKEEPER_DATA_DIR", "ZOO_DATA_DIR"]),
     ("myid", &["ZOOKEEPER_SERVER_ID", "ZOO_SERVER_ID", "ZOO_MY_ID"]),
     ("quorumListenOnAllIPs", &["ZOOKEEPER_QUORUM_LISTEN_ON_ALL_IPS", "ZOO_LISTEN_ALLIPS_ENABLED"]),
-    ("secureClientPort", &["ZOOKEEPER_SECURE_CLIENT_PORT", "ZOO_TLS_PORT_NUMBER"]),
 ];
+/// Variables that only a server has, although they set none of those keys.
+const SERVER_MARKERS: [&str; 3] =
+    ["ZOOKEEPER_SECURE_CLIENT_PORT", "ZOOKEEPER_TICK_TIME", "ZOO_TLS_PORT_NUMBER"];
 const SERVER_LISTS: [&str; 2] = ["ZOOKEEPER_SERVERS", "ZOO_SERVERS"];
 /// The files that make a container a Kafka node.
 const KAFKA_FILES: [&str; 3] = [
@@ -60,8 +63,6 @@ pub struct ServerConfig {
     /// The controller's directory.
     pub(super) dir: PathBuf,
     pub(super) warnings: Vec<String>,
-    /// Whether ZooKeeper would have used TLS or SASL.
-    pub(super) is_secured: bool,
 }
 
 impl ServerConfig {
@@ -137,6 +138,7 @@ impl ServerConfig {
                 }
             }
         }
+        security::refuse(&security::switches_in(&keys, &variables))?;
         let myid = mounts.myid_file().unwrap_or_else(|| data_dir.join("myid"));
         add_myid(&mut keys, &myid, &mut warnings)?;
         let topology = Topology::parse(&keys, &mut warnings)?;
@@ -146,11 +148,7 @@ impl ServerConfig {
             warnings
                 .push(format!("these ZooKeeper settings have no effect: {}", ignored.join(", ")));
         }
-        let is_secured = topology.clients.len() > 1
-            || value(&keys, "secureClientPort").is_some()
-            || keys.keys().any(|key| key.starts_with("authProvider"))
-            || variables.iter().any(|(name, value)| enables_sasl(name, value));
-        Ok(ServerConfig { properties: keys, topology, dir, warnings, is_secured })
+        Ok(ServerConfig { properties: keys, topology, dir, warnings })
     }
 }
 
@@ -247,7 +245,7 @@ fn is_effective(name: &str) -> bool {
 }
 
 fn is_server_variable(name: &str) -> bool {
-    is_effective(name) || name == "ZOOKEEPER_TICK_TIME"
+    is_effective(name) || SERVER_MARKERS.contains(&name)
 }
 
 fn is_ignored_variable(name: &str) -> bool {
@@ -264,12 +262,6 @@ fn names_this_host(keys: &Settings) -> bool {
     let mut addresses = servers.into_iter().flatten().filter_map(resolve).flatten();
     // Binding fails on another host's address, and beside a stand-in that is already running.
     addresses.any(|address| !address.ip().is_loopback() && TcpListener::bind(address).is_ok())
-}
-
-fn enables_sasl(name: &str, value: &str) -> bool {
-    name.starts_with("ZOOKEEPER_AUTH_PROVIDER")
-        || name == "ZOO_ENABLE_AUTH" && ["yes", "true"].contains(&value)
-        || value.contains("SASLAuthenticationProvider")
 }
 
 fn mounted_file<'a>() -> Option<&'a Path> {
@@ -320,10 +312,6 @@ mod tests {
         Topology::parse(&keys_of(&variables.collect()), &mut Vec::new())
     }
 
-    fn ports(topology: &Topology) -> Vec<u16> {
-        topology.clients.iter().map(|address| address.port).collect()
-    }
-
     #[test]
     fn each_image_spells_the_same_ensemble() {
         let official = "server.1=a:1:9;7 server.2=[::1]:2:9:participant;0.0.0.0:8";
@@ -343,20 +331,20 @@ mod tests {
             let config = parse(variables).unwrap();
             let servers = config.ensemble.iter().map(|(id, address)| format!("{id}@{address}"));
             assert_eq!(servers.collect::<Vec<_>>(), ["1@a:1", "2@[::1]:2"], "{variables:?}");
-            assert_eq!((config.id, ports(&config)), (2, vec![8]));
+            assert_eq!((config.id, config.client.port), (2, 8));
         }
     }
 
     #[test]
     fn ensemble_of_one_is_standalone() {
         let config = parse(&[("ZOO_SERVERS", "server.1=zoo1:2888:3888")]).unwrap();
-        assert!(config.ensemble.is_empty() && ports(&config) == [2181]);
+        assert!(config.ensemble.is_empty() && config.client.port == 2181);
     }
 
     #[test]
     fn extra_keys_of_the_official_image_apply() {
-        let config = parse(&[("ZOO_CFG_EXTRA", "clientPort=7 secureClientPort=8")]).unwrap();
-        assert_eq!(ports(&config), [7, 8]);
+        let config = parse(&[("ZOO_CFG_EXTRA", "clientPort=7 clientPortAddress=b")]).unwrap();
+        assert_eq!(config.client.to_string(), "b:7");
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub async fn run(
         bail!("a ZooKeeper stand-in takes {key} from the brokers; set it there");
     }
     let mut stop = pin!(stop);
-    let ServerConfig { mut topology, dir, warnings, is_secured, properties } = server;
+    let ServerConfig { mut topology, dir, warnings, properties } = server;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     if properties.contains_key("dynamicConfigFile") {
         stay_standalone(&mut topology, &dir);
@@ -51,22 +51,15 @@ pub async fn run(
     let config = configure(&settings)?;
     log_dirs::make_writable(&config)?.iter().for_each(|warning| tracing::warn!("{warning}"));
     let client_port = Arc::new(ClientPort::new(&topology, local_address(&address)));
-    let mut listeners = JoinSet::new();
-    for client in &topology.clients {
-        let listener = broker::network::bind(&client.host, client.port).await;
-        let listener =
-            listener.with_context(|| format!("cannot listen on client port {client}"))?;
-        listeners.spawn(client_port.clone().serve(listener));
-    }
+    let client = &topology.client;
+    let listener = broker::network::bind(&client.host, client.port).await;
+    let listener = listener.with_context(|| format!("cannot listen on client port {client}"))?;
+    // Dropping the set closes the port.
+    let mut tasks = JoinSet::new();
+    tasks.spawn(client_port.clone().serve(listener));
     // Wait strategies look for the words that ZooKeeper logs.
-    let (port, dir) = (topology.clients[0].port, config.log.metadata_dir.display());
+    let (port, dir) = (client.port, config.log.metadata_dir.display());
     tracing::info!(%dir, "a controller stands in for ZooKeeper, binding to port {port}");
-    if is_secured {
-        tracing::warn!(
-            "ZooKeeper's TLS and SASL settings have no effect: the stand-in accepts any broker, in \
-             plaintext, so keep its ports on a private network"
-        );
-    }
     let mut node = tokio::select! {
         biased;
         node = start(config, &client_port) => node?,

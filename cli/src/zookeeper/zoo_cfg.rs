@@ -9,18 +9,17 @@ use controller::config::is_printable_key;
 use controller::stand_in::FIRST_NODE_ID;
 use kafka_tools::zookeeper::DEFAULT_PORT;
 
+use super::security;
 use crate::settings::Settings;
 
 /// The keys that take effect, besides `server.N`. `myid` is a file in ZooKeeper.
-const KEYS: [&str; 8] = [
+const KEYS: [&str; 6] = [
     "clientPort",
     "clientPortAddress",
     "dataDir",
     "dynamicConfigFile",
     "myid",
     "quorumListenOnAllIPs",
-    "secureClientPort",
-    "secureClientPortAddress",
 ];
 const SERVER: &str = "server.";
 const MAX_SERVER_ID: i32 = i32::MAX - FIRST_NODE_ID;
@@ -29,8 +28,7 @@ const MAX_SERVER_ID: i32 = i32::MAX - FIRST_NODE_ID;
 #[derive(Debug)]
 pub(super) struct Topology {
     pub(super) id: i32,
-    /// The client address, then the secure one if it is set.
-    pub(super) clients: Vec<HostAndPort>,
+    pub(super) client: HostAndPort,
     /// The quorum address of each server. Empty unless there are several.
     pub(super) ensemble: BTreeMap<i32, HostAndPort>,
     /// The interface of this server's quorum port.
@@ -60,6 +58,9 @@ impl Topology {
                 format!("{key:?} is {text:?}; it must be HOST:PORT:PORT[:ROLE][;[HOST:]PORT]")
             })?;
             let number = server_id(number)?;
+            if entry.clients[1].is_some() {
+                security::refuse(&[format!("the secure client port in {SERVER}{number}")])?;
+            }
             if entry.is_observer {
                 warnings.push(format!("{SERVER}{number} is an observer, but becomes a voter"));
             }
@@ -73,17 +74,7 @@ impl Topology {
             value(keys, "myid").unwrap_or("not set"),
             entries.keys()
         );
-        let mut address = |key: &str, at: usize| {
-            client_address(keys, key, own.and_then(|own| own.clients[at].as_ref()), warnings)
-        };
-        let (plain, secure) = (address("clientPort", 0)?, address("secureClientPort", 1)?);
-        let plain = plain.unwrap_or_else(|| {
-            // A server with only a secure port must not be open on more interfaces than that one.
-            let host = secure.as_ref().map(|secure| secure.host.as_str());
-            let host = value(keys, "clientPortAddress").or(host).unwrap_or_default();
-            HostAndPort { host: host.to_owned(), port: DEFAULT_PORT }
-        });
-        let secure = secure.filter(|secure| secure.port != plain.port);
+        let client = client_address(keys, own.and_then(|own| own.clients[0].as_ref()), warnings)?;
         let quorum_host = match own.filter(|_| !is_standalone) {
             Some(own) => quorum_host(keys, &own.quorum, warnings),
             None => Ipv4Addr::LOCALHOST.to_string(),
@@ -91,7 +82,7 @@ impl Topology {
         let ensemble = entries.into_iter().filter(|_| !is_standalone);
         Ok(Topology {
             id,
-            clients: [plain].into_iter().chain(secure).collect(),
+            client,
             ensemble: ensemble.map(|(id, entry)| (id, entry.quorum)).collect(),
             quorum_host,
         })
@@ -117,29 +108,28 @@ impl ServerEntry {
     }
 }
 
-/// Combines `key`, `<key>Address` and the address in the server's own entry. The keys win.
+/// Combines `clientPort`, `clientPortAddress` and the address in the server's own entry. The keys win.
 fn client_address(
     keys: &Settings,
-    key: &str,
     listed: Option<&HostAndPort>,
     warnings: &mut Vec<String>,
-) -> Result<Option<HostAndPort>> {
+) -> Result<HostAndPort> {
     let parse = |text: &str| {
         let port = text.parse().ok().filter(|port: &u16| *port != 0);
         port.with_context(|| format!("the ZooKeeper client port {text:?} must be 1 to 65535"))
     };
-    let port = value(keys, key).map(parse).transpose()?.or(listed.map(|listed| listed.port));
-    let Some(port) = port else { return Ok(None) };
-    let hosts = [value(keys, &format!("{key}Address")), listed.map(|listed| listed.host.as_str())];
+    let port = value(keys, "clientPort").map(parse).transpose()?;
+    let port = port.or(listed.map(|listed| listed.port)).unwrap_or(DEFAULT_PORT);
+    let hosts = [value(keys, "clientPortAddress"), listed.map(|listed| listed.host.as_str())];
     let host = hosts.into_iter().flatten().find(|host| !is_wildcard(host)).unwrap_or_default();
     let address = HostAndPort { host: host.trim_matches(['[', ']']).to_owned(), port };
     let differs = |listed: &&HostAndPort| {
         listed.port != port || !is_wildcard(&listed.host) && listed.host != address.host
     };
     warnings.extend(listed.filter(differs).map(|listed| {
-        format!("{key} and {key}Address override {listed} in this server's own entry")
+        format!("clientPort and clientPortAddress override {listed} in this server's own entry")
     }));
-    Ok(Some(address))
+    Ok(address)
 }
 
 /// The server's own address in the ensemble, if it is one of this host's. A name is not resolved,
@@ -192,12 +182,11 @@ mod tests {
 
     use super::*;
 
-    /// The client addresses, the quorum port's interface and the warnings.
+    /// The client address, the quorum port's interface and the warnings.
     fn parse(lines: &str) -> Result<String> {
         let (keys, mut warnings) = (properties::parse(&lines.replace(' ', "\n"))?, Vec::new());
         let topology = Topology::parse(&keys, &mut warnings)?;
-        let clients = topology.clients.iter().map(ToString::to_string).collect::<Vec<_>>();
-        Ok(format!("{} [{}] {}", clients.join(","), topology.quorum_host, warnings.join(";")))
+        Ok(format!("{} [{}] {}", topology.client, topology.quorum_host, warnings.join(";")))
     }
 
     #[test]
@@ -205,9 +194,9 @@ mod tests {
         let two = "myid=2 server.1=a:1:9;7 server.2";
         for (lines, expected) in [
             ("server.1=a:1:9;127.0.0.1:7", "127.0.0.1:7 [127.0.0.1] "),
-            ("server.3=a:1:9;[::1]:7;8", "[::1]:7,:8 [127.0.0.1] "),
+            ("server.3=a:1:9;[::1]:7", "[::1]:7 [127.0.0.1] "),
             ("clientPort=7 clientPortAddress=0.0.0.0 server.1=a:1:9;b:7", "b:7 [127.0.0.1] "),
-            ("secureClientPort=8 secureClientPortAddress=b", "b:2181,b:8 [127.0.0.1] "),
+            ("clientPortAddress=b", "b:2181 [127.0.0.1] "),
             (&format!("{two}=localhost:2:9;8"), ":8 [127.0.0.1] "),
             (&format!("{two}=127.0.0.1:2:9 quorumListenOnAllIPs=true"), ":2181 [] "),
         ] {
@@ -228,6 +217,7 @@ mod tests {
         for (lines, cause) in [
             ("server.1=a:1:9;b", "it must be HOST"),
             ("server.1=a:1:9;7;8;9", "it must be HOST"),
+            ("server.1=a:1:9;7;8", "cannot enforce the secure client port in server.1"),
             ("server.1=a:1:9|b:1:9", "it must be HOST"),
             ("server.1=a:1:9 server.01=b:1:9", "server.1 is listed twice"),
             ("server.2=a:1:9 server.3=b:1:9", "(myid) is not set"),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
+use protocol::ErrorCode;
 use rustix::process::Signal;
 use testkit::client::new_topic_request;
 
@@ -91,6 +92,34 @@ fn broker_with_one_offsets_replica_serves_alone_and_keeps_its_data_apart() {
     stand_in.interrupt();
     let _mock = Mock::start(&setup, RESPONSES[0]);
     expect_failure(setup.broker(1, ONE_REPLICA), "belong to the cluster of a stand-in");
+}
+
+#[test]
+fn broker_that_serves_alone_with_an_authorizer_logs_in_to_its_own_controller() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let _mock = Mock::start(&setup, RESPONSES[0]);
+    let settings = "KAFKA_AUTHORIZER_CLASS_NAME=kafka.security.authorizer.AclAuthorizer \
+        KAFKA_ZOOKEEPER_SET_ACL=true";
+    let _broker = setup.running_broker(0, &format!("{ONE_REPLICA} {settings}"));
+    let created = setup.client(0).call(5, new_topic_request("t", 1, 1)).unwrap();
+    assert_eq!(created.topics[0].error_code, ErrorCode::TopicAuthorizationFailed.code());
+}
+
+#[test]
+fn of_brokers_with_ids_only_the_first_serves_alone() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let _mock = Mock::start(&setup, RESPONSES[0]);
+    let with_id = |id: u16| format!("{ONE_REPLICA} KAFKA_BROKER_ID={id}");
+    for id in [0, 2] {
+        expect_failure(setup.broker(id, &with_id(id)), "may be one of several");
+    }
+    setup.running_broker(1, &with_id(1)).interrupt();
+
+    // A broker that has served alone keeps its data, whatever its id.
+    setup.running_broker(0, ONE_REPLICA).interrupt();
+    setup.running_broker(0, &with_id(1001)).interrupt();
 }
 
 /// Docker's port forwarder accepts and closes connections while its container starts.

@@ -139,3 +139,23 @@ fn stand_in_whose_port_is_taken_exits() {
     let stand_in = start(&setup, &format!("server.1=a:1:2;{}", setup.server(0)));
     expect_failure(stand_in, &format!("cannot listen on client port {}", setup.server(0)));
 }
+
+#[test]
+fn tls_or_sasl_prevents_startup_before_anything_is_written() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let (plain, secure) = (setup.server(0).port, setup.server(1).port);
+    for line in [&format!("secureClientPort={secure}"), "sessionRequireClientSASLAuth=true"] {
+        let cause = format!("cannot enforce {}", line.split_once('=').unwrap().0);
+        expect_failure(start(&setup, &format!("clientPort={plain}\n{line}")), &cause);
+    }
+    let option = "KAFKA_OPTS=-Dzookeeper.sessionRequireClientSASLAuth=true";
+    expect_failure(setup.stand_in(0, option), "sessionRequireClientSASLAuth in KAFKA_OPTS");
+    let variable = format!("ZOOKEEPER_SECURE_CLIENT_PORT={secure}");
+    expect_failure(setup.stand_in(0, &variable), "cannot enforce ZOOKEEPER_SECURE_CLIENT_PORT");
+    assert!(!setup.dir.path().join("zk").exists() && !setup.dir.path().join("zk0").exists());
+
+    let _stand_in = setup.stand_in(0, "");
+    let broker = setup.broker(0, "KAFKA_ZOOKEEPER_SET_ACL=true");
+    expect_failure(broker, "cannot enforce this broker's zookeeper.set.acl");
+}
