@@ -7,6 +7,7 @@ mod glossary;
 mod import_cycles;
 mod links;
 mod profiles;
+mod published_ports;
 mod text;
 mod trace_events;
 
