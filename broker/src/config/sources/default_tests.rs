@@ -35,8 +35,9 @@ fn every_subset_of_a_single_nodes_settings_is_a_node_that_reaches_its_own_contro
         let variables = given.collect::<Vec<_>>().join(" ").replace("KAFKA_", prefix);
         let names_missing_listener = has(7) && !has(2) && !has(3);
         let may_be_another_node = has(6) && !has(1) && !has(2) && (!has(0) || prefix != "KAFKA_");
+        let may_be_one_of_several = has(1) && !has(6);
         let config = validate(&image, &variables);
-        if names_missing_listener || may_be_another_node {
+        if names_missing_listener || may_be_another_node || may_be_one_of_several {
             assert!(config.is_err(), "{variables}");
             continue;
         }
@@ -152,14 +153,7 @@ fn missing_settings_follow_from_the_given_ones() {
             "highwater.capped.internal.topics= offsets.topic.replication.factor=",
         ),
         ("CFG_PROCESS_ROLES=broker", "controller.quorum.bootstrap.servers=localhost:9093"),
-        (
-            "CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093,3@c:9093",
-            "advertised.listeners=PLAINTEXT://localhost:9092",
-        ),
-        (
-            "CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093,3@c:9093 MIN_INSYNC_REPLICAS=2",
-            "advertised.listeners=",
-        ),
+        ("CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093,3@c:9093", "advertised.listeners="),
         (
             "PROCESS_ROLES=broker,controller CONFIG_PROVIDERS=env LISTENERS=${env:L}",
             "listeners=${env:L}",
@@ -224,11 +218,32 @@ fn what_cannot_be_derived_is_rejected() {
 }
 
 #[test]
+fn of_nodes_with_ids_but_no_voters_only_the_first_forms_a_cluster() {
+    let image = Image::new();
+    for (variables, first_id) in [
+        ("KAFKA_NODE_ID", 1),
+        ("KAFKA_PROCESS_ROLES=broker,controller KAFKA_NODE_ID", 1),
+        ("KAFKA_PROCESS_ROLES=controller KAFKA_NODE_ID", 1),
+        ("ALLOW_PLAINTEXT_LISTENER=yes KAFKA_BROKER_ID", 1),
+        ("KAFKA_CFG_PROCESS_ROLES=broker,controller KAFKA_CFG_NODE_ID", 0),
+    ] {
+        validate(&image, &format!("{variables}={first_id}")).expect(variables);
+        for id in (0..=3).filter(|id| *id != first_id) {
+            let variables = format!("{variables}={id}");
+            let error = validate(&image, &variables).expect_err(&variables);
+            assert!(error.contains("bootstrap.servers=localhost:9093 if"), "{variables}: {error}");
+            let remedy = "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=localhost:9093";
+            validate(&image, &format!("{variables} {remedy}")).expect(&variables);
+        }
+    }
+}
+
+#[test]
 fn a_node_that_may_be_one_of_several_warns_that_it_is_alone() {
     for (variables, expected) in [
         ("", 0),
         ("KAFKA_NODE_ID=1 KAFKA_CONTROLLER_QUORUM_VOTERS=1@kafka:9093", 0),
-        ("KAFKA_NODE_ID=2 KAFKA_PROCESS_ROLES=broker,controller", 1),
+        ("KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=broker,controller", 1),
         ("KAFKA_CFG_NODE_ID=0", 1),
         ("KAFKA_DEFAULT_REPLICATION_FACTOR=3", 1),
     ] {
@@ -242,7 +257,10 @@ fn a_node_that_may_be_one_of_several_warns_that_it_is_alone() {
 fn an_edited_sample_file_supplies_defaults_to_a_node_without_roles() {
     let image = Image::new();
     assert!(image.assemble("").is_default);
-    image.write("etc/kafka/docker/server.properties", "node.id=5\nnum.partitions=4");
+    image.write(
+        "etc/kafka/docker/server.properties",
+        "node.id=5\ncontroller.quorum.voters=5@localhost:9093\nnum.partitions=4",
+    );
     let assembled = image.assemble("");
     assert!(!assembled.is_default && assembled.settings["node.id"] == "5");
     assert_eq!(image.assemble("KAFKA_NUM_PARTITIONS=2").settings["num.partitions"], "2");

@@ -1,6 +1,6 @@
 //! Fills in each setting that a node in an image lacks, so that it agrees with those that it has.
 
-use controller::config::split_list;
+use controller::config::{ConfigError, split_list};
 
 use super::inputs::{Settings, endpoints, has_role, is_set, is_zookeeper_mode, list};
 use crate::config::endpoint::{HostAndPort, SecurityProtocol, Voter};
@@ -33,7 +33,16 @@ pub(super) enum Family {
 
 /// Completes `settings` and returns warnings. In ZooKeeper mode, the node's identity and everything
 /// about controllers stay unset, because they depend on what `zookeeper.connect` leads to.
-pub(super) fn apply(settings: &mut Settings, family: Family) -> Vec<String> {
+///
+/// `first_id` is the id from which the nodes of the replaced image are numbered.
+///
+/// # Errors
+/// The node may be one of several, and does not name the others.
+pub(super) fn apply(
+    settings: &mut Settings,
+    family: Family,
+    first_id: i32,
+) -> Result<Vec<String>, ConfigError> {
     let has_roles = is_set(settings, "process.roles");
     let is_kraft = !is_zookeeper_mode(settings);
     let mut node = Node {
@@ -47,7 +56,7 @@ pub(super) fn apply(settings: &mut Settings, family: Family) -> Vec<String> {
     }
     if has_roles && node.refers_to_provider() {
         node.fill_replicas(false);
-        return node.warnings;
+        return Ok(node.warnings);
     }
     let has_listeners = is_set(node.settings, "listeners");
     if is_kraft {
@@ -56,20 +65,13 @@ pub(super) fn apply(settings: &mut Settings, family: Family) -> Vec<String> {
         node.fill_roles();
         node.fill_id();
         node.fill_listeners();
-        node.fill_quorum(has_id);
+        node.fill_quorum(has_id, first_id)?;
     }
     let is_sole_voter = node.has_role("controller")
         && [VOTERS, BOOTSTRAP_SERVERS].iter().all(|key| list(node.settings, key).len() <= 1);
     if !is_kraft || node.has_role("broker") {
         // Bitnami's image advertises the container's host name.
-        let is_local = family != Family::Bitnami
-            && (is_sole_voter || !has_roles && !has_listeners && node.may_be_only_broker());
-        if is_local && !is_sole_voter && !is_set(node.settings, ADVERTISED) {
-            node.warnings.push(format!(
-                "{ADVERTISED} is not set, so this node advertises localhost; set it if the \
-                 cluster has other brokers"
-            ));
-        }
+        let is_local = family != Family::Bitnami && is_sole_voter;
         node.fill_advertised(is_local, has_listeners);
         node.fill_inter_broker_name();
     }
@@ -77,7 +79,7 @@ pub(super) fn apply(settings: &mut Settings, family: Family) -> Vec<String> {
     let expects_others = is_set(node.settings, VOTERS)
         && PLACEMENT_KEYS.iter().any(|key| is_set(node.settings, key));
     node.fill_replicas(!is_kraft || is_sole_voter && node.has_role("broker") && !expects_others);
-    node.warnings
+    Ok(node.warnings)
 }
 
 struct Node<'a> {
@@ -165,14 +167,6 @@ impl Node<'_> {
         self.replica_counts().find(|(_, replicas)| *replicas > 1).map(|(key, _)| key)
     }
 
-    /// Whether this may be the default node, in a quorum whose other members are only controllers.
-    fn may_be_only_broker(&self) -> bool {
-        let own = self.controller_endpoint("listeners");
-        self.has_role("controller")
-            && own.is_some_and(|address| address.port == CONTROLLER_PORT)
-            && self.key_for_several_brokers().is_none()
-    }
-
     fn fill_controller_name(&mut self) {
         let listeners = endpoints(self.settings, "listeners");
         let port = self.own_voter().map(|address| address.port);
@@ -229,8 +223,9 @@ impl Node<'_> {
         self.append("listeners", format!("{name}://{host}:{port}"));
     }
 
-    /// Makes a controller that knows no other one a quorum of its own.
-    fn fill_quorum(&mut self, has_id: bool) {
+    /// Makes a controller that knows no other one a quorum of its own. A node cannot tell whether it
+    /// is one of several, so only one id may do that. Distinct ids then never form separate clusters.
+    fn fill_quorum(&mut self, has_id: bool, first_id: i32) -> Result<(), ConfigError> {
         let is_given = [VOTERS, BOOTSTRAP_SERVERS].iter().any(|key| is_set(self.settings, key));
         let needs_others = self.key_for_several_brokers();
         // Validation then demands the voters.
@@ -240,11 +235,20 @@ impl Node<'_> {
             self.fill(BOOTSTRAP_SERVERS, format!("localhost:{CONTROLLER_PORT}"));
         }
         if is_given || is_rejected || !self.has_role("controller") {
-            return;
+            return Ok(());
         }
-        let Some(mut address) = self.controller_endpoint("listeners") else { return };
+        let Some(mut address) = self.controller_endpoint("listeners") else { return Ok(()) };
         if is_wildcard(&address.host) || ["", "127.0.0.1"].contains(&address.host.as_str()) {
             "localhost".clone_into(&mut address.host);
+        }
+        // Validation rejects an id that is no number.
+        if let Some(id) = self.id().and_then(|id| id.trim().parse::<i32>().ok())
+            && id != first_id
+        {
+            return Err(ConfigError::Conflict(format!(
+                "{VOTERS} is not set, and node {id} may be one of several; list all their controllers \
+                 there as id@host:port, or set {BOOTSTRAP_SERVERS}={address} if this is the only one"
+            )));
         }
         self.fill(BOOTSTRAP_SERVERS, address);
         if has_id || needs_others.is_some() {
@@ -255,6 +259,7 @@ impl Node<'_> {
                 although.unwrap_or_default()
             ));
         }
+        Ok(())
     }
 
     /// Kafka advertises `listeners`, with the machine's name for an empty host, and rejects wildcards.

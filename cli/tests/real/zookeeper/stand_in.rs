@@ -110,7 +110,7 @@ fn stray_zookeeper_variables_do_not_make_a_broker_a_stand_in() {
     let links = "ZOO_PORT=tcp://10.0.0.1:2181 ZOO_SERVICE_HOST=10.0.0.1 ZOO_PORT_2181_TCP_PROTO=tcp \
                  ZOOKEEPER_CLIENT_PORT=tcp://10.0.0.1:2181 ZOOKEEPER_SERVICE_PORT=2181";
     for (variables, is_stand_in) in [
-        ("KAFKA_CFG_NODE_ID=1 ZOO_ENABLE_AUTH=no", false),
+        ("KAFKA_CFG_NODE_ID=0 ZOO_ENABLE_AUTH=no", false),
         ("KAFKA_NODE_ID=1 ZOOKEEPER_CLIENT_PORT=2181", false),
         ("KAFKA_NUM_PARTITIONS=2 ZOO_ENABLE_AUTH=no ALLOW_ANONYMOUS_LOGIN=yes", false),
         ("ALLOW_PLAINTEXT_LISTENER=yes ALLOW_ANONYMOUS_LOGIN=yes", false),
