@@ -11,7 +11,7 @@ use controller::quorum::QuorumConfig;
 use controller::state::ControllerConfig;
 use controller::voters::VoterEndpoint;
 use fetcher::FetcherConfig;
-use protocol::Uuid;
+use protocol::{BrokerEpoch, Uuid};
 
 use crate::config::{BrokerConfig, Endpoint};
 use crate::core::host::Host;
@@ -41,6 +41,7 @@ pub fn open_broker(
         port: endpoint.port,
         security_protocol: endpoint.protocol.code(),
     });
+    let is_intact = replicas.logs().are_logs_intact();
     let lifecycle = LifecycleConfig {
         node: config.node_id,
         cluster_id: cluster_id.to_owned(),
@@ -51,7 +52,8 @@ pub fn open_broker(
         dir_failure_timeout: config.log.dir_failure_timeout,
         heartbeat_interval: config.liveness.heartbeat_interval,
         session_timeout: config.liveness.session_timeout,
-        previous_broker_epoch: replicas.logs().confirm_clean_shutdown(previous_broker_epoch),
+        previous_broker_epoch: if is_intact { previous_broker_epoch } else { BrokerEpoch::NONE },
+        intact_incarnations: replicas.logs().begin_incarnation(incarnation, is_intact),
     };
     let lifecycle = BrokerLifecycle::new(lifecycle, host.clone());
     Ok(Broker::new(cluster_id.to_owned(), handler_config(config), host, replicas, lifecycle))

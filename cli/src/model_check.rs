@@ -47,9 +47,6 @@ pub struct ModelCheckArguments {
     /// Allow unclean leader elections. Only durability is then checked, unless --property is set.
     #[arg(long)]
     unclean: bool,
-    /// Let a leaderless partition stop waiting for a replica that may have the best log.
-    #[arg(long)]
-    recovery_timeouts: bool,
     /// The most crashes, clean stops and network partitions [default: 2]
     #[arg(long, value_name = "N")]
     faults: Option<u8>,
@@ -123,7 +120,6 @@ impl ModelCheckArguments {
             min_isr: self.min_isr.unwrap_or(defaults.min_isr.min(replicas)),
             acks: self.acks,
             unclean: self.unclean,
-            recovery_timeouts: self.recovery_timeouts,
             faults: self.faults.unwrap_or(defaults.faults),
             power_losses: self.power_losses.unwrap_or(if has_bound {
                 0

@@ -265,8 +265,10 @@ impl Change<'_> {
                 self.after.may_lead(*id, now)
                     || self.removal_reason(*id, now) == Some(Why::Registration)
             };
-            let is_all =
-                earlier.isr.is_empty() && earlier.eligible_leader_replicas.iter().all(is_back);
+            let has_intact =
+                earlier.intact_last_leader().is_some_and(|id| self.after.is_active(id));
+            let is_all = earlier.isr.is_empty()
+                && (has_intact || earlier.eligible_leader_replicas.iter().all(is_back));
             return match is_all {
                 true if was_last => Why::LastKnownLeader,
                 true if is_compared => Why::MostCompleteLog,

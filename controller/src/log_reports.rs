@@ -9,15 +9,30 @@ use std::hash::{Hash, Hasher};
 use prost::Message;
 use protocol::UnknownTaggedField;
 use protocol::messages::BrokerHeartbeatRequest;
-use protocol::types::{LeaderEpoch, Offset, TopicId};
+use protocol::types::{LeaderEpoch, Offset, TopicId, Uuid};
 use replication::epoch_cache::{EpochEndOffset, EpochEntry, LeaderEpochCache};
 
 use crate::records::{Id, uuid_of};
 
 /// Far above the tags that Kafka assigns, which count up from 0.
 pub(crate) const TAG: u32 = 10_000;
+const INTACT_INCARNATIONS_TAG: u32 = TAG + 10;
 /// The number of most recent epochs in a report.
 const MAX_EPOCHS: usize = 8;
+
+/// The tagged field with which a registration lists the broker's earlier incarnations of which no write
+/// has been lost. It has their ids, one after another.
+pub fn intact_incarnations_field(incarnations: &[Uuid]) -> Option<UnknownTaggedField> {
+    let data: Vec<u8> = incarnations.iter().flat_map(|incarnation| incarnation.0).collect();
+    (!data.is_empty())
+        .then(|| UnknownTaggedField { tag: INTACT_INCARNATIONS_TAG, data: data.into() })
+}
+
+/// Whether a registration with these fields lists `incarnation` as intact.
+pub(crate) fn lists_as_intact(fields: &[UnknownTaggedField], incarnation: Uuid) -> bool {
+    let field = fields.iter().find(|field| field.tag == INTACT_INCARNATIONS_TAG);
+    field.is_some_and(|field| field.data.as_chunks().0.contains(&incarnation.0))
+}
 
 /// The log reports in one heartbeat.
 #[derive(Clone, PartialEq, Message)]

@@ -225,9 +225,7 @@ pub(crate) enum Step {
     Operation(Operation),
     /// The controller elects the preferred replica.
     Rebalance,
-    /// A recovery stops waiting for the brokers that are down.
-    EndRecoveryWait,
-    /// A recovery stops waiting for any replica.
+    /// The waits of a recovery end. This stands for the shorter one too, which elects the same replica.
     ExpireRecovery,
 }
 

@@ -113,11 +113,8 @@ impl Path {
             Step::Broker(id, step) => self.describe_broker_step(at, id.into(), step),
             Step::Operation(operation) => format!("Operation: {operation}"),
             Step::Rebalance => "The controller rebalances leadership".to_owned(),
-            Step::EndRecoveryWait => {
-                "The controller stops waiting for the brokers that are down".to_owned()
-            }
             Step::ExpireRecovery => {
-                "The controller stops waiting, after the recovery timeout".to_owned()
+                "The controller stops waiting for the other replicas".to_owned()
             }
         }];
         moves.iter().for_each(|it| self.describe_results(it, &mut sentences));

@@ -23,7 +23,6 @@ use crate::settings::{Settings, TOPIC};
 
 const SEED: u64 = 1;
 const CONFIG: [(&str, &str); 11] = [
-    // Less than the recovery timeout, so that each of the two waits can end by itself (C09).
     ("broker.session.timeout.ms", "240000"),
     ("replica.lag.time.max.ms", "600000"),
     ("replica.socket.timeout.ms", "600000"),
@@ -243,7 +242,6 @@ impl<'a> Replay<'a> {
                 return self.perform(json!({"run-task": operation.task()}));
             }
             Step::Rebalance => "rebalance",
-            Step::EndRecoveryWait => "end-recovery-wait",
             Step::ExpireRecovery => "expire-recovery",
         };
         self.perform(json!({"run-task": {"task": task}}))

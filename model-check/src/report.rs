@@ -172,7 +172,6 @@ impl Settings {
     pub(crate) fn describe(&self) -> [String; 2] {
         let acks = if self.acks == Acks::All { "all" } else { "1" };
         let elections = if self.unclean { "unclean" } else { "clean" };
-        let timeouts = if self.recovery_timeouts { "with" } else { "no" };
         let mut replicas = count(self.replicas.into(), "replica");
         if self.brokers > self.replicas {
             replicas += &format!(", {} brokers", self.brokers);
@@ -181,9 +180,7 @@ impl Settings {
         let elr = if self.elr { "with" } else { "without" };
         [
             format!("{}, {elr} the ELR", self.rules.title()),
-            format!(
-                "{replicas}, min ISR {min_isr}, acks={acks}, {elections} elections, {timeouts} recovery timeouts{flush}"
-            ),
+            format!("{replicas}, min ISR {min_isr}, acks={acks}, {elections} elections{flush}"),
         ]
     }
 }

@@ -34,8 +34,6 @@ pub struct Settings {
     pub acks: Acks,
     /// `unclean.leader.election.enable`.
     pub unclean: bool,
-    /// Whether a leaderless partition may stop waiting for a replica (C09).
-    pub recovery_timeouts: bool,
     /// The bound on crashes, clean stops and network partitions.
     pub faults: u8,
     /// The bound on further crashes, which may lose unsynced records.
@@ -74,7 +72,6 @@ impl Default for Settings {
             min_isr: 2,
             acks: Acks::All,
             unclean: false,
-            recovery_timeouts: false,
             faults: 2,
             power_losses: 1,
             wipes: 0,
@@ -167,10 +164,6 @@ impl Settings {
         let (has_operations, loses_data) =
             (self.operations > 0, self.power_losses + self.wipes > 0);
         let all = [
-            (
-                !self.recovery_timeouts && self.rules != Rules::KAFKA,
-                "recovery timeouts, which real clusters have, and which can lose records (--recovery-timeouts)",
-            ),
             (self.power_losses == 0, "power losses (--power-losses)"),
             (self.wipes == 0, "wiped volumes (--wipes)"),
             (self.deletions == 0, "DeleteRecords and retention (--deletions)"),

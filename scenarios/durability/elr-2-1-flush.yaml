@@ -6,7 +6,7 @@ topics:
 steps:
   - hide: [holds, messages, lag, purgatory, client-status, producer, consumer, last-stable-offset]
   - produce: {topic: orders, acks: all, values: [a]}
-  - explain: "Cluster: Kafka 4.4.0's rules, with eligible leader replicas (ELR). Partition: 2 replicas, min ISR 1, acks=all, clean elections, no recovery timeouts, flush.messages=1. Broker 1 leads at first, and all replicas are in sync.\n1. A producer writes record a, and gets its acknowledgement."
+  - explain: "Cluster: Kafka 4.4.0's rules, with eligible leader replicas (ELR). Partition: 2 replicas, min ISR 1, acks=all, clean elections, flush.messages=1. Broker 1 leads at first, and all replicas are in sync.\n1. A producer writes record a, and gets its acknowledgement."
   - power-loss: 1
   - power-loss: 2
   - wait: {topic: orders, leader: none}

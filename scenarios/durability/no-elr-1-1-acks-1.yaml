@@ -7,7 +7,7 @@ steps:
   - hide: [holds, messages, lag, purgatory, client-status, producer, consumer, last-stable-offset]
   - produce: {topic: orders, acks: "1", values: [a]}
   - wait: {topic: orders, live: [1, 2, 3, 4], leader: 1, isr: [1], elr: []}
-  - explain: "Cluster: Kafka 4.4.0's rules, without eligible leader replicas (ELR). Partition: 1 replica, min ISR 1, acks=1, clean elections, no recovery timeouts. Broker 1 leads at first, and all replicas are in sync.\n1. A producer writes record a, and gets its acknowledgement.\nBroker 1 leads, and the ISR is {1}."
+  - explain: "Cluster: Kafka 4.4.0's rules, without eligible leader replicas (ELR). Partition: 1 replica, min ISR 1, acks=1, clean elections. Broker 1 leads at first, and all replicas are in sync.\n1. A producer writes record a, and gets its acknowledgement.\nBroker 1 leads, and the ISR is {1}."
   - power-loss: 1
   - wait: {topic: orders, live: [2, 3, 4], leader: none, elr: []}
   - explain: "2. Fault: broker 1 loses power, and with it the records that it has not synced.\nThe partition has no leader."

@@ -6,7 +6,7 @@ topics:
 steps:
   - hide: [holds, messages, lag, purgatory, client-status, producer, consumer, last-stable-offset]
   - produce: {topic: orders, acks: all, values: [a]}
-  - explain: "Cluster: Kafka 4.4.0's rules, without eligible leader replicas (ELR). Partition: 3 replicas, min ISR 2, acks=all, clean elections, no recovery timeouts. Broker 1 leads at first, and all replicas are in sync.\n1. A producer writes record a, and gets its acknowledgement."
+  - explain: "Cluster: Kafka 4.4.0's rules, without eligible leader replicas (ELR). Partition: 3 replicas, min ISR 2, acks=all, clean elections. Broker 1 leads at first, and all replicas are in sync.\n1. A producer writes record a, and gets its acknowledgement."
   - power-loss: 1
   - power-loss: 2
   - power-loss: 3

@@ -7,7 +7,7 @@ steps:
   - hide: [holds, messages, lag, purgatory, client-status, producer, consumer, last-stable-offset]
   - produce: {topic: orders, acks: all, values: [a]}
   - wait: {topic: orders, live: [1, 2, 3, 4], leader: 1, isr: [1, 2, 3], elr: []}
-  - explain: "Cluster: Kafka 4.4.0's rules, without eligible leader replicas (ELR). Partition: 3 replicas, min ISR 2, acks=all, clean elections, no recovery timeouts. Broker 1 leads at first, and all replicas are in sync.\n1. A producer writes record a, and gets its acknowledgement.\nBroker 1 leads, and the ISR is {1, 2, 3}."
+  - explain: "Cluster: Kafka 4.4.0's rules, without eligible leader replicas (ELR). Partition: 3 replicas, min ISR 2, acks=all, clean elections. Broker 1 leads at first, and all replicas are in sync.\n1. A producer writes record a, and gets its acknowledgement.\nBroker 1 leads, and the ISR is {1, 2, 3}."
   - kill: 1
   - wait: {topic: orders, live: [2, 3, 4], leader: 2, isr: [2, 3], elr: []}
   - explain: "2. Fault: broker 1 crashes.\nBroker 2 leads, and the ISR is {2, 3}."

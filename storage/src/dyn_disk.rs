@@ -125,6 +125,7 @@ macro_rules! disk_methods {
             fn sync_tree(dir: &Path, witness: Option<&fs::File>) -> io::Result<()>;
             fn exists(path: &Path) -> io::Result<bool>;
             fn space(path: &Path) -> io::Result<Option<DiskSpace>>;
+            fn page_cache_id(path: &Path) -> Option<String>;
         }
     };
 }

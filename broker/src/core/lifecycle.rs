@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use controller::image::CASE_INSENSITIVE_FEATURE;
 use controller::internal::{RemoteWriters, report_damage, rules_field};
-use controller::log_reports::{LogReport, LogReports, PartitionKey};
+use controller::log_reports::{LogReport, LogReports, PartitionKey, intact_incarnations_field};
 use controller::state::default_features;
 use parking_lot::Mutex;
 use protocol::messages::broker_registration_request::{Feature, Listener};
@@ -104,6 +104,8 @@ pub struct LifecycleConfig {
     pub session_timeout: Duration,
     /// The broker epoch at the last clean shutdown; -1 after a crash.
     pub previous_broker_epoch: BrokerEpoch,
+    /// The earlier incarnations of which no write has been lost, although they were killed (C09).
+    pub intact_incarnations: Vec<Uuid>,
 }
 
 #[derive(Debug)]
@@ -389,6 +391,7 @@ impl BrokerLifecycle {
             .then(|| Feature { name: CASE_INSENSITIVE_FEATURE.to_owned(), ..Feature::default() });
         let log_dirs = self.config.log_dirs.iter().filter(|dir| !inner.offline_dirs.contains(dir));
         let fields = inner.registration_fields.iter().cloned().chain(rules_field(inner.rules));
+        let fields = fields.chain(intact_incarnations_field(&self.config.intact_incarnations));
         BrokerRegistrationRequest {
             broker_id: self.config.node.get(),
             cluster_id: self.config.cluster_id.clone(),

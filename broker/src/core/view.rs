@@ -102,6 +102,12 @@ pub struct PartitionView {
     pub isr: Vec<i32>,
     /// The eligible leader replicas, sorted.
     pub elr: Vec<i32>,
+    /// Without a leader, the replicas that are known to have every committed record, sorted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub awaits_any_of: Vec<i32>,
+    /// Without a leader, the absent replicas that a comparison of logs needs (C09), sorted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub awaits_all_of: Vec<i32>,
 }
 
 /// A local replica.
@@ -230,6 +236,8 @@ impl MetadataView {
                 replicas: partition.replicas.iter().map(|node| node.get()).collect(),
                 isr: sorted_ids(&partition.isr),
                 elr: sorted_ids(&partition.eligible_leader_replicas),
+                awaits_any_of: sorted_ids(&partition.awaited_complete_replicas()),
+                awaits_all_of: sorted_ids(&image.awaited_for_comparison(partition)),
             });
             let (name, id) = (topic.name.to_string(), topic.id.to_base64());
             topics.push(TopicView { name, id, partitions: partitions.collect() });

@@ -79,6 +79,10 @@ impl Disk for Gated<DynDisk> {
         self.run(|disk| disk.exists(path))
     }
 
+    fn page_cache_id(&self, path: &Path) -> Option<String> {
+        self.inner.page_cache_id(path)
+    }
+
     fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>> {
         self.run(|disk| disk.space(path))
     }

@@ -93,7 +93,7 @@ pub(super) fn disagreements(snapshot: &Snapshot) -> Vec<String> {
 
 /// What each leader is waiting for, whether or not the controller still counts it as the leader.
 pub(super) fn waits(snapshot: &Snapshot) -> Vec<String> {
-    per_replica(snapshot, &|_, replica| {
+    let mut lines = per_replica(snapshot, &|_, replica| {
         let pending = replica.pending_isr.as_deref().map(|isr| {
             format!(
                 "node {} is waiting for the controller to confirm ISR {}",
@@ -102,7 +102,30 @@ pub(super) fn waits(snapshot: &Snapshot) -> Vec<String> {
             )
         });
         high_watermark_wait(replica).into_iter().chain(pending).collect()
-    })
+    });
+    for topic in &snapshot.topics {
+        lines.extend(topic.partitions.iter().filter_map(|partition| {
+            Some(format!("{}-{}: {}", topic.name, partition.partition, election_wait(partition)?))
+        }));
+    }
+    lines
+}
+
+/// The nodes for which a leaderless partition waits.
+fn election_wait(partition: &Partition) -> Option<String> {
+    let nodes = |ids: &[NodeId], conjunction: &str| {
+        Vec::from_iter(ids.iter().map(|id| format!("node {id}"))).join(conjunction)
+    };
+    let complete =
+        format!("{}, which has every committed record", nodes(&partition.awaits_any_of, " or "));
+    let compared = format!("{}, to compare the logs", nodes(&partition.awaits_all_of, " and "));
+    let awaited = match (&partition.awaits_any_of[..], &partition.awaits_all_of[..]) {
+        ([], []) => return None,
+        (_, []) => complete,
+        ([], _) => compared,
+        _ => format!("{complete}, or for {compared}"),
+    };
+    Some(format!("no leader, waiting for {awaited}"))
 }
 
 /// Collects lines about each replica, and prefixes them with its partition.

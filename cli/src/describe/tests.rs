@@ -72,6 +72,25 @@ FAULTS
 }
 
 #[test]
+fn a_leaderless_partition_names_the_nodes_that_it_waits_for() {
+    for (any_of, all_of, expected) in [
+        (json!([1, 3]), json!([]), "node 1 or node 3, which has every committed record\n"),
+        (json!([]), json!([2, 3]), "node 2 and node 3, to compare the logs\n"),
+        (
+            json!([1]),
+            json!([3]),
+            "node 1, which has every committed record, or for node 3, to compare",
+        ),
+    ] {
+        let mut cluster = split_brain(0);
+        let partition = &mut cluster["topics"][0]["partitions"][0];
+        (partition["awaits_any_of"], partition["awaits_all_of"]) = (any_of, all_of);
+        let text = render(&cluster).unwrap();
+        assert!(text.contains(&format!("t-0: no leader, waiting for {expected}")), "{text}");
+    }
+}
+
+#[test]
 fn a_tiered_topic_adds_the_local_log_start() {
     let mut cluster = split_brain(0);
     cluster["topics"][0]["partitions"][0]["replicas"][0]["local_log_start"] = 7.into();

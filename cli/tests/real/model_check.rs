@@ -36,7 +36,7 @@ fn a_search_that_holds_exits_with_0_and_one_without_a_verdict_with_2() {
     let report: Value = serde_json::from_str(&shown).expect("JSON");
     assert_eq!((code, report["verdict"].as_str()), (Some(0), Some("holds")));
     assert!(report["counts"]["after_election"].as_u64() > Some(0), "{shown}");
-    assert!(report["left_out"][0].to_string().contains("recovery timeouts"), "{shown}");
+    assert!(report["left_out"][0].to_string().contains("power losses"), "{shown}");
     for (arguments, cause) in [
         ("--brokers 2", "--brokers must be at least --replicas"),
         ("--brokers 4", "add --operations"),

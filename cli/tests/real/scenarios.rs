@@ -74,6 +74,7 @@ scenario_tests! {
     elections_last_replica_standing_c06_standing
     elections_last_known_leader_c06_unclean
     elections_min_isr_changed_while_offline_c06_min_isr
+    elections_recovery_wait
     topics_reassignment_c07
     topics_reassignment_retargeted_c07_retargeted
     topics_recreation_i01

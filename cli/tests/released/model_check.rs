@@ -4,13 +4,13 @@
 use std::fs;
 
 use crate::interface::ensure_same_keys;
-use crate::{RELEASES_WITH_TIER, lines, run_in, unpack};
+use crate::{RELEASES_WITH_TIER, lines, run_in, unpack, with_interface};
 
 /// Each file must fail at its last step, with the same actual value. Failing earlier would mean
 /// that its messages and tasks no longer lead there.
 #[test]
 fn counterexamples_keep_their_verdicts() {
-    assert_eq!(RELEASES_WITH_TIER.map(replay_counterexamples), [17, 25]);
+    assert_eq!(RELEASES_WITH_TIER.map(replay_counterexamples), [17, 25, 25]);
 }
 
 /// Returns the number of files.
@@ -26,7 +26,17 @@ fn replay_counterexamples(release: &str) -> usize {
         let transcript = String::from_utf8(output.stdout).unwrap();
         let result = transcript.lines().find(|line| line.starts_with("result: "));
         let verdict = result.and_then(|line| line.split(" (").next());
-        assert_eq!((output.status.code(), verdict), (Some(1), Some(&*released)), "{transcript}");
+        if stem == "power-loss" {
+            // It needs a timer that elects an incomplete log. There is none (C09), so no election follows.
+            assert!(transcript.contains("no further message was held"), "{transcript}");
+            assert!(!transcript.contains("leader b2 e3"), "{transcript}");
+        } else {
+            assert_eq!(
+                (output.status.code(), verdict),
+                (Some(1), Some(&*released)),
+                "{transcript}"
+            );
+        }
         count += 1;
     }
     count
@@ -35,8 +45,12 @@ fn replay_counterexamples(release: &str) -> usize {
 #[test]
 fn reports_keep_their_keys_and_verdicts() {
     let directory = tempfile::tempdir().unwrap();
-    for line in RELEASES_WITH_TIER.iter().flat_map(|release| lines(release, "model-check.jsonl")) {
-        let released = serde_json::from_str(&line).unwrap();
+    for line in
+        with_interface(RELEASES_WITH_TIER).flat_map(|release| lines(release, "model-check.jsonl"))
+    {
+        let mut released: serde_json::Value = serde_json::from_str(&line).unwrap();
+        // Every search has these timeouts, so they are not a setting.
+        released["output"]["settings"].as_object_mut().unwrap().remove("recovery_timeouts");
         let report = ensure_same_keys(&released, directory.path(), &[]).unwrap();
         for pointer in ["/verdict", "/limit", "/counterexample/property", "/counterexample/faults"]
         {

@@ -168,6 +168,13 @@ impl ClusterImage {
         self.broker(node).is_some_and(|broker| broker.has_online_dir(directory))
     }
 
+    /// The replicas that cannot take part in the comparison of logs, if the partition waits for one (C09).
+    pub fn awaited_for_comparison(&self, partition: &PartitionImage) -> Vec<NodeId> {
+        let is_awaited =
+            |id: &NodeId| partition.needs_comparison() && !self.may_lead(*id, partition);
+        partition.replicas.iter().copied().filter(is_awaited).collect()
+    }
+
     /// All topics, by id.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics.values()

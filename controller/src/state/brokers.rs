@@ -16,7 +16,8 @@ use replication::bugs::HistoricalBug;
 use replication::time::{Instant, Now};
 
 use super::ControllerState;
-use crate::log_reports::LogReports;
+use crate::image::BrokerImage;
+use crate::log_reports::{LogReports, lists_as_intact};
 use crate::records::{BrokerChange, Endpoint, FeatureRange, Id, RegisterBroker, UnregisterBroker};
 use crate::remote_writers::RemoteWriters;
 use crate::stand_in::JoinRequest;
@@ -76,6 +77,7 @@ impl ControllerState {
             }
             // This is the last check, because it changes the stand-in's settings if it passes.
             self.complete_join(request, now)?;
+            self.fence_expired_isrs(now);
         }
         let mut record = registration_record(request);
         if let Some(old) = same {
@@ -102,6 +104,9 @@ impl ControllerState {
                     self.handle_restored_broker(id);
                 }
                 _ => self.handle_unclean_shutdown(id),
+            }
+            if !existing.as_ref().is_some_and(|former| has_kept_every_write(request, former)) {
+                self.distrust_last_leader(id);
             }
         }
         if same.is_none_or(|old| old.to_record() != record) {
@@ -267,10 +272,39 @@ impl ControllerState {
         self.remove_from_isrs(id);
     }
 
-    pub(super) fn fence_one_stale_broker(&mut self, now: Instant) {
+    /// Fences the stalest broker, or all expired ones if they include a whole ISR.
+    pub(super) fn fence_stale_brokers(&mut self, now: Instant) {
+        self.fence_expired_isrs(now);
         if let Some(id) = self.sessions.stalest(&self.image, now) {
             self.expire_session(id);
         }
+    }
+
+    /// If the sessions of a whole ISR have expired, as after an outage, fences all expired brokers at once.
+    /// Every member then enters the ELR (C06). One at a time, the leadership would pass to a broker that is
+    /// down, and the comparison of logs would take its log for the only complete one (C09).
+    fn fence_expired_isrs(&mut self, now: Instant) {
+        let expired = self.sessions.expired(&self.image, now);
+        if expired.len() < 2
+            || !self.is_elr_enabled()
+            || self.rules.has(HistoricalBug::LastKnownLeaderTrusted)
+        {
+            return;
+        }
+        let partitions = self.partitions_where(|partition| {
+            partition.isr.len() > 1 && partition.isr.iter().all(|id| expired.contains(id))
+        });
+        if partitions.is_empty() {
+            return;
+        }
+        for id in &expired {
+            self.sessions.remove(*id);
+            self.emit(BrokerChange { fenced: Some(true), ..self.broker_change(*id) });
+        }
+        for (topic, index) in partitions {
+            self.elect(topic, index, None, |builder| builder.target_isr.clear());
+        }
+        expired.into_iter().for_each(|id| self.remove_from_isrs(id));
     }
 
     pub(super) fn expire_session(&mut self, id: NodeId) {
@@ -297,11 +331,20 @@ impl ControllerState {
             // Without a registration, the broker could not later prove that it shut down cleanly.
             self.handle_unclean_shutdown(id);
         }
+        self.distrust_last_leader(id);
         self.sessions.remove(id);
         self.forget_settings_of(id, now.monotonic);
         self.emit(UnregisterBroker { broker_id: id.get(), broker_epoch: broker.epoch.get() });
         UnregisterBrokerResponse::default()
     }
+}
+
+/// Whether a new incarnation shows that it has every write of the `former` one: that shut down cleanly, or
+/// was killed while its operating system kept running (C09). A directory that has failed shows nothing.
+fn has_kept_every_write(request: &BrokerRegistrationRequest, former: &BrokerImage) -> bool {
+    let is_intact = BrokerEpoch(request.previous_broker_epoch) == former.epoch
+        || lists_as_intact(&request.unknown_tagged_fields, former.incarnation_id);
+    is_intact && request.log_dirs.iter().all(|dir| former.log_dirs.contains(dir))
 }
 
 /// Builds the registration record. The caller sets the epoch and fencing state.

@@ -1,14 +1,15 @@
-//! Unclean recovery (C09): elects a leader by comparing logs when the ISR and ELR are both empty.
+//! Recovery (C09): elects a leader by comparing logs when no member of the ISR or the ELR can lead.
 //!
-//! A partition's `last_known_elr` lists the replicas that must report before an election. It starts
-//! as the last known leader. If that replica loses its log, all the others take its place.
+//! No timer gives up records. An election needs evidence that the new leader has every committed record
+//! that is left, and the controller otherwise waits until an operator requests an unclean election.
 //!
-//! | reports received | election |
+//! | evidence | election |
 //! |---|---|
-//! | from every replica | at once |
-//! | from every listed replica, and the other brokers are down | after `broker.session.timeout.ms` |
-//! | from a listed replica that has records | after [`RECOVERY_TIMEOUT`] |
-//! | otherwise | only an unclean election |
+//! | The ISR and the ELR are empty, and every replica has reported its log. | at once |
+//! | The last leader has reported its log, and has lost no write. | after `broker.session.timeout.ms` |
+//!
+//! The second row waits, because another replica's log can reveal a loss that the last leader did not
+//! notice, such as the rollback of its volume.
 //!
 //! Reports are not replicated. Brokers repeat them, and the timeouts restart on failover.
 
@@ -31,8 +32,8 @@ use crate::image::{ClusterImage, PartitionImage};
 use crate::log_reports::{LogReport, LogReports};
 use crate::records::{NodeList, PartitionChange};
 
-/// How long an election waits for a replica that may have the most complete log. This is the
-/// default that KIP-966 gives `unclean.recovery.timeout.ms`.
+/// How long an intact last leader waits for the report of a broker that is running. This is the default
+/// that KIP-966 gives `unclean.recovery.timeout.ms`.
 pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(300);
 /// The interval between warnings about partitions that wait for a replica.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
@@ -96,13 +97,6 @@ impl Recoveries {
             }
         }
     }
-}
-
-/// Whether no replica is known to have every committed record, but some may.
-fn needs_recovery(partition: &PartitionImage) -> bool {
-    partition.isr.is_empty()
-        && partition.eligible_leader_replicas.is_empty()
-        && !partition.last_known_elr.is_empty()
 }
 
 impl ControllerState {
@@ -203,6 +197,19 @@ impl ControllerState {
         }
     }
 
+    /// Records that a broker may have lost writes, in the partitions that it was the last to lead.
+    pub(super) fn distrust_last_leader(&mut self, id: NodeId) {
+        for (topic, partition) in self.partitions_where(|it| it.intact_last_leader() == Some(id)) {
+            self.emit(PartitionChange {
+                topic_id: Some(topic.into()),
+                partition,
+                last_known_elr: Some(NodeList::of(&[id])),
+                is_last_leader_intact: false,
+                ..Default::default()
+            });
+        }
+    }
+
     /// Kafka unfences a broker before it learns the broker's new directory, and learning that elects
     /// nobody. Our brokers report the directory first, so the election at unfencing is skipped instead.
     pub(super) fn skip_next_election(&mut self, key: Key, id: NodeId) {
@@ -246,31 +253,21 @@ impl ControllerState {
         let (mut elected, mut waiting) = (Vec::new(), Vec::new());
         let mut awaited = BTreeSet::new();
         for key in self.recoveries.partitions.keys() {
-            let Some(logs) = self.logs_of(*key).filter(|logs| needs_recovery(logs.partition))
-            else {
-                continue;
-            };
-            if self.skips_comparison(logs.partition) {
+            let Some(logs) = self.logs_of(*key) else { continue };
+            let partition = logs.partition;
+            let is_recoverable = partition.needs_comparison() || partition.is_last_leader_intact;
+            if !is_recoverable || self.skips_comparison(partition) {
                 continue;
             }
-            match logs.choose(now, skipped) {
-                Some(leader) => elected.push((*key, leader, logs.absent().next().is_some())),
-                None => {
-                    waiting.push(*key);
-                    awaited.extend(logs.absent().map(NodeId::get));
-                }
+            if let Some(leader) = logs.choose(now, skipped) {
+                elected.push((*key, leader));
+            } else if partition.needs_comparison() {
+                waiting.push(*key);
+                let absent = partition.replicas.iter().filter(|id| !logs.is_electable(**id));
+                awaited.extend(absent.map(|id| id.get()));
             }
         }
-        let partial: Vec<Key> =
-            elected.iter().filter(|(.., is_partial)| *is_partial).map(|(key, ..)| *key).collect();
-        if !partial.is_empty() {
-            tracing::warn!(
-                partitions = %self.names(&partial),
-                "electing the most complete available log without hearing from every replica; \
-                 records that only an absent replica has will be lost"
-            );
-        }
-        for ((topic, index), leader, _) in elected {
+        for ((topic, index), leader) in elected {
             self.elect(topic, index, Some(Election::Online), |builder| {
                 builder.recovery_leader = Some(leader);
             });
@@ -307,7 +304,7 @@ impl ControllerState {
     pub(super) fn unclean_leader(&self, topic: TopicId, index: i32) -> Option<NodeId> {
         let logs = self.logs_of((topic, index))?;
         let partition = logs.partition;
-        let listed = partition.last_known_elr.iter().filter(|_| needs_recovery(partition));
+        let listed = partition.last_known_elr.iter().filter(|_| partition.needs_comparison());
         let mut order = listed.chain(&partition.replicas);
         let usual = *order.find(|id| self.image.may_lead(**id, partition))?;
         if partition.last_known_elr.len() <= 1 && !logs.is_empty(usual) {
@@ -422,7 +419,10 @@ impl Logs<'_> {
                 is_listed: listed.contains(&id),
                 position: Reverse(position),
             };
-            let was_eligible = self.former_elr.contains(&id) || last_leader == Some(id);
+            // A former member of the ELR may be a restored copy, so an intact last leader outranks it.
+            let was_eligible = last_leader == Some(id)
+                || self.partition.eligible_leader_replicas.contains(&id)
+                || (self.former_elr.contains(&id) && !self.partition.is_last_leader_intact);
             let was_complete = is_intact && was_eligible;
             candidates.push(Candidate { id, log, was_complete, preference });
         }
@@ -432,26 +432,20 @@ impl Logs<'_> {
     /// The replica to elect now, or `None` to keep waiting.
     fn choose(&self, now: Instant, skipped: Duration) -> Option<NodeId> {
         let listed = &self.partition.last_known_elr;
-        let reported = || listed.iter().filter_map(|id| self.current(*id));
-        let waited = now.since(reported().map(|report| report.at).min()?) + skipped;
-        let have_listed_reported = reported().count() == listed.len();
-        if waited >= RECOVERY_TIMEOUT {
-            let has_records = reported().any(|report| !report.log.is_empty());
-            let best = self.best_electable()?;
-            if has_records && !self.is_empty(best) {
-                return Some(best);
-            }
-        }
-        let is_given_up = |id: NodeId| {
-            waited >= self.state.config.session_timeout
-                && (waited >= RECOVERY_TIMEOUT || !self.is_about_to_report(id, now))
-        };
-        if !have_listed_reported || !self.absent().all(is_given_up) {
+        let reported = listed.iter().filter_map(|id| self.current(*id));
+        let waited = now.since(reported.map(|report| report.at).min()?) + skipped;
+        let has_waited = waited >= self.state.config.session_timeout;
+        let has_every_log = self.partition.needs_comparison() && self.absent().next().is_none();
+        let has_intact_log = self.partition.intact_last_leader().is_some_and(|id| {
+            self.is_electable(id) && self.recovery.reports[&id].log.gap.is_none()
+        });
+        let expects_report =
+            waited < RECOVERY_TIMEOUT && self.absent().any(|id| self.is_about_to_report(id, now));
+        if !(has_every_log || has_intact_log && has_waited && !expects_report) {
             return None;
         }
         // A broker reports before it is unfenced, which must not cost the last known leader a tie.
-        let is_starting =
-            |id: NodeId| listed[..] == [id] && waited < self.state.config.session_timeout;
+        let is_starting = |id: NodeId| listed[..] == [id] && !has_waited;
         let is_available = |id: NodeId| self.is_electable(id) || is_starting(id);
         // A broker that reported a better log and then went down is worth waiting for.
         self.best(|_| true, is_available).filter(|best| self.is_electable(*best))

@@ -17,9 +17,9 @@ pub enum Timeout {
     Session(NodeId),
     /// Leadership returns to preferred replicas (C04).
     Rebalance,
-    /// A recovery stops waiting for the brokers that are down (C09).
+    /// An intact last leader stops waiting for the brokers that are down (C09).
     RecoveryWait,
-    /// A recovery stops waiting for any replica (C09).
+    /// An intact last leader stops waiting for any replica (C09).
     Recovery,
     /// Another controller becomes active, and has only a snapshot of the metadata (Q07).
     Failover,

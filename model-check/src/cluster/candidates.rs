@@ -57,8 +57,7 @@ impl Stepper<'_> {
     /// Adds the faults that `state` may allow to `steps`, or else its other steps.
     fn candidates(&mut self, state: &State, faults: bool, steps: &mut Vec<Step>) {
         use BrokerStep::*;
-        let (settings, may_delay) =
-            (&self.model.settings, self.has_delays && state.left.delays > 0);
+        let may_delay = self.has_delays && state.left.delays > 0;
         for id in self.ids() {
             let Node { replica, backlog, abandoned, response } = *state.node(id);
             let mut add = |step, is_possible: bool| {
@@ -70,7 +69,7 @@ impl Stepper<'_> {
             if faults {
                 add(Halt, replica.is_running);
                 if replica.is_running && state.left.partitions > 0 {
-                    add(Fence, settings.recovery_timeouts || state.controller.is_active(id.into()));
+                    add(Fence, state.controller.is_active(id.into()));
                     replica
                         .lagging_followers()
                         .subsets()
@@ -104,8 +103,8 @@ impl Stepper<'_> {
         if !faults && !partition.has_preferred_leader() {
             steps.push(Step::Rebalance);
         }
-        if !faults && !partition.has_leader() && settings.recovery_timeouts {
-            steps.extend([Step::EndRecoveryWait, Step::ExpireRecovery]);
+        if !faults && !partition.has_leader() {
+            steps.push(Step::ExpireRecovery);
         }
     }
 

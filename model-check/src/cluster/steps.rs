@@ -182,7 +182,6 @@ impl<'a> Stepper<'a> {
                 state.left.operations -= 1;
             }
             Step::Rebalance => self.run_controller(state, timeout(Timeout::Rebalance))?,
-            Step::EndRecoveryWait => self.run_controller(state, timeout(Timeout::RecoveryWait))?,
             Step::ExpireRecovery => self.run_controller(state, timeout(Timeout::Recovery))?,
         }
         state.history.faults += u8::from(step.is_fault());

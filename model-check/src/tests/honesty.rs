@@ -13,7 +13,7 @@ use crate::replay::Replay;
 use crate::search::initial;
 use crate::shape::Fingerprint;
 
-const KINDS_OF_STEP: usize = 27;
+const KINDS_OF_STEP: usize = 26;
 
 fn successors(stepper: &mut Stepper<'_>, state: &State, faults: bool) -> Vec<(Choice, State)> {
     let mut found = Vec::new();
@@ -62,7 +62,6 @@ fn wide(variant: u8) -> Settings {
     Settings {
         acks: if variant % 4 == 3 { Acks::Leader } else { Acks::All },
         unclean: variant % 3 == 2,
-        recovery_timeouts: true,
         brokers: 2 + variant % 2 + u8::from(variant >= 2),
         operations: [0, 8, 8][usize::from(variant / 2)],
         power_losses: 2,
@@ -119,7 +118,7 @@ fn a_path_that_the_simulator_does_not_follow_is_an_error() {
 fn states_with_one_fingerprint_have_the_same_successors() {
     for settings in [
         Settings { power_losses: 1, delays: 1, ..bounded(3, 2, 2) },
-        Settings { power_losses: 1, deletions: 1, recovery_timeouts: true, ..bounded(2, 1, 2) },
+        Settings { power_losses: 1, deletions: 1, ..bounded(2, 1, 2) },
         Settings { operations: 3, ..bounded(2, 1, 1) },
     ] {
         let model = Model::new(settings);

@@ -120,11 +120,8 @@ fn a_checkpointed_high_watermark_does_not_outlive_a_power_loss() {
 }
 
 #[test]
-fn only_a_recovery_timeout_lets_one_power_loss_lose_a_record_c09() {
-    let settings = Settings { power_losses: 1, records: 1, ..bounded(2, 2, 1) };
-    assert_holds(settings.clone());
-    let lost = counterexample(Settings { recovery_timeouts: true, faults: 2, ..settings }).unwrap();
-    assert!(lost.steps.iter().any(|step| step.contains("stops waiting")), "{:#?}", lost.steps);
+fn no_recovery_timeout_lets_one_power_loss_lose_a_record_c09() {
+    assert_holds(Settings { power_losses: 1, records: 1, ..bounded(2, 2, 2) });
 }
 
 #[test]
@@ -183,7 +180,7 @@ fn a_verdict_names_the_properties_and_elections_that_it_left_out() {
     let text = report.to_string();
     assert!(text.contains("Elections beyond leader epoch 0 were left out"), "{text}");
     assert!(text.contains("Not checked:\n  durability"), "{text}");
-    assert!(text.contains("Left out:\n  recovery timeouts, which real clusters have"), "{text}");
+    assert!(text.contains("Left out:\n  power losses (--power-losses)"), "{text}");
 }
 
 #[test]

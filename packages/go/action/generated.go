@@ -1440,7 +1440,7 @@ func (Deliver) ActionName() string { return "deliver" }
 //
 //   - `expire-session` ends the session of `node`, and fences it.
 //   - `rebalance` elects the preferred replicas that are in sync.
-//   - `end-recovery-wait` and `expire-recovery` end the wait of a leaderless partition for the
+//   - `end-recovery-wait` and `expire-recovery` end the wait of an intact last leader for the
 //     brokers that are down, and for any replica (C09).
 //   - `fail-over` makes it forget all that is not in the metadata log, as a new controller
 //     would.

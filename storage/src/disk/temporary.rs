@@ -55,6 +55,10 @@ impl Disk for TemporaryDisk {
         RealDisk.exists(path)
     }
 
+    fn page_cache_id(&self, path: &Path) -> Option<String> {
+        RealDisk.page_cache_id(path)
+    }
+
     fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>> {
         RealDisk.space(path)
     }

@@ -150,6 +150,11 @@ impl Disk for FaultyDisk {
         RealDisk.exists(path)
     }
 
+    /// An injected power loss leaves this as it is. It reverts the unsynced list that the id belongs to.
+    fn page_cache_id(&self, path: &Path) -> Option<String> {
+        RealDisk.page_cache_id(path)
+    }
+
     fn space(&self, path: &Path) -> io::Result<Option<DiskSpace>> {
         let mut space = RealDisk.space(path)?;
         if let Some(space) = &mut space

@@ -32,7 +32,7 @@ type SharedFiles = Mutex<BTreeMap<Option<TopicId>, PathBuf>>;
 pub(crate) struct Volume {
     /// Releases the directory lock on drop. It is older than every write to the logs, which
     /// [`Disk::sync_tree`] requires.
-    lock: DynFile,
+    pub(crate) lock: DynFile,
     /// A write error is reported once, and may belong to a log that is flushed later.
     has_failed: AtomicBool,
 }

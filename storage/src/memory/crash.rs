@@ -41,6 +41,7 @@ impl SimDisk {
                 change.apply(&mut state.durable);
             }
             state.current = state.durable.clone();
+            state.page_cache_id += 1;
         }
         for entry in state.current.values() {
             let Entry::File(file) = entry else { continue };
@@ -58,6 +59,7 @@ impl SimDisk {
         let mut state = self.state.lock();
         state.faults.lock().io_faults.disarm();
         state.journal.clear();
+        state.page_cache_id += 1;
         state.durable = state.current.clone();
         for entry in state.current.values() {
             let Entry::File(file) = entry else { continue };
@@ -72,6 +74,7 @@ impl SimDisk {
     #[must_use]
     pub fn after_crash(&self, crash: Crash) -> SimDisk {
         let mut state = self.state.lock().clone();
+        state.page_cache_id += 1;
         let counters = state.faults.lock().counters;
         state.faults = Arc::new(Mutex::new(Faults { counters, ..Faults::default() }));
         let mut random = match crash {

@@ -53,6 +53,8 @@ struct DiskState {
     journal: Vec<NameChange>,
     /// See [`SimDisk::unordered`].
     is_unordered: bool,
+    /// Rises with each power loss, and in a copy.
+    page_cache_id: u64,
     faults: Arc<Mutex<Faults>>,
 }
 

@@ -168,6 +168,10 @@ impl Disk for SimDisk {
         Ok(())
     }
 
+    fn page_cache_id(&self, _path: &Path) -> Option<String> {
+        Some(self.state.lock().page_cache_id.to_string())
+    }
+
     fn exists(&self, path: &Path) -> io::Result<bool> {
         let state = self.state.lock();
         state.check(path)?;

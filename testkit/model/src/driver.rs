@@ -367,6 +367,12 @@ pub trait Driver {
     /// not report it.
     fn expect_data_loss(&mut self) {}
 
+    /// Announces that a fault may destroy the last copy of committed records. Those that another replica
+    /// has must still survive, if the cluster's rules promise that.
+    fn expect_destroyed_records(&mut self) {
+        self.expect_data_loss();
+    }
+
     /// Announces that one replica's copy of the batch at `base_offset` has been shortened.
     fn expect_shortened_batch(&mut self, _topic: &str, _partition: i32, _base_offset: i64) {}
 }

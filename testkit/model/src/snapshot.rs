@@ -160,6 +160,14 @@ pub struct Partition {
     /// The eligible leader replicas, sorted.
     #[serde(default)]
     pub elr: Vec<NodeId>,
+    /// Without a leader, the replicas that are known to have every committed record, sorted. The return of
+    /// any one of them ends the wait. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub awaits_any_of: Vec<NodeId>,
+    /// Without a leader, the absent replicas whose logs the controller must compare with the others, sorted.
+    /// The return of all of them ends the wait. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub awaits_all_of: Vec<NodeId>,
     /// The replicas, with the preferred leader first.
     pub replicas: Vec<Replica>,
     /// Replicas that a reassignment has removed, on brokers that have not learned of it yet.

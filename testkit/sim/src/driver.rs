@@ -439,6 +439,16 @@ impl Driver for SimDriver<'_> {
         self.0.checker.allow_unclean_elections();
     }
 
+    fn expect_destroyed_records(&mut self) {
+        let crate::SimSetup { cluster, bugs, .. } = &self.0.setup;
+        let has_elr = self.0.cluster.features().contains_key("eligible.leader.replicas.version");
+        if has_elr && cluster.rules == replication::Rules::HIGHWATER && bugs.is_empty() {
+            self.0.checker.allow_destroyed_records();
+        } else {
+            self.expect_data_loss();
+        }
+    }
+
     fn expect_shortened_batch(&mut self, topic: &str, partition: i32, base_offset: i64) {
         if let Ok(partition) = self.0.partition_id(topic, partition) {
             self.0.checker.on_shortened_batch(&partition, protocol::Offset(base_offset));

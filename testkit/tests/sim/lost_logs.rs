@@ -196,6 +196,45 @@ fn c09_a_volume_snapshot_yields_to_a_longer_log() -> Result<()> {
 }
 
 #[test]
+fn c09_a_last_leader_that_may_have_lost_writes_waits_for_the_intact_replica() -> Result<()> {
+    for loss in ["power loss", "power loss, then a kill", "volume snapshot"] {
+        let mut simulation = two_replicas(1)?;
+        let backup = simulation.back_up(VICTIM);
+        write(&mut simulation, 5, -1, RECORDS)?;
+        end_both(&mut simulation, false)?;
+        if loss == "volume snapshot" {
+            simulation.restore(VICTIM, &backup)?;
+        } else {
+            simulation.power_loss(VICTIM)?;
+        }
+        if loss.ends_with("kill") {
+            simulation.start(VICTIM)?;
+            simulation.run_for(Duration::from_secs(1))?;
+            end(&mut simulation, VICTIM, false)?;
+        }
+        assert_intact_replica_leads(&mut simulation, Duration::from_secs(12), 2 * RECORDS)
+            .context(loss)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn c09_a_killed_last_leader_leads_again_without_the_others() -> Result<()> {
+    for min_isr in ["1", "2"] {
+        let mut simulation = cluster(5, &[5, 4], &[("min.insync.replicas", min_isr)], &[])?;
+        write(&mut simulation, 5, -1, RECORDS)?;
+        end_both(&mut simulation, false)?;
+        // This incarnation never registers.
+        simulation.start(VICTIM)?;
+        end(&mut simulation, VICTIM, false)?;
+        simulation.start(VICTIM)?;
+        assert_eq!(simulation.wait_for_leader(TOPIC, 0, None)?, VICTIM);
+        assert_eq!(simulation.values(VICTIM, TOPIC, 0).len(), RECORDS);
+    }
+    Ok(())
+}
+
+#[test]
 fn c09_a_wiped_sole_replica_starts_empty() -> Result<()> {
     let mut config = SimSetup::new(11);
     config.model.unclean_elections = true;

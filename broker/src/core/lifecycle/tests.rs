@@ -78,6 +78,7 @@ fn lifecycle(clock: Arc<FixedClock>) -> (Arc<BrokerLifecycle>, Arc<MockControlle
         heartbeat_interval: Duration::from_secs(2),
         session_timeout: Duration::from_secs(9),
         previous_broker_epoch: BrokerEpoch::NONE,
+        intact_incarnations: Vec::new(),
     };
     (BrokerLifecycle::new(config, host), controller)
 }

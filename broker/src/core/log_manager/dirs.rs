@@ -197,7 +197,7 @@ impl LogManager {
 
     /// Marks the directory and all its partitions offline.
     pub(super) fn on_dir_failure(&self, dir: usize, what: &str, events: &mut Vec<LogEvent>) {
-        {
+        let failed = {
             let mut dirs = self.dirs.lock();
             let Some(state) = dirs.get_mut(dir).filter(|state| !state.offline) else {
                 return;
@@ -208,6 +208,11 @@ impl LogManager {
                 dir = %path,
                 "log directory failed; taking its replicas offline: {what}"
             );
+            state.dir.clone()
+        };
+        if let Some(failed) = failed {
+            // The page cache can drop a write that has failed (C09).
+            failed.set_incarnations(&[]);
         }
         let mut lost: Vec<Arc<Partition>> = Vec::new();
         {

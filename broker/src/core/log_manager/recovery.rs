@@ -8,7 +8,8 @@ use std::sync::{Arc, OnceLock};
 
 use controller::internal::remote_dir_key;
 use parking_lot::{Mutex, RwLock};
-use protocol::{BrokerEpoch, Offset, TopicIdPartition, TopicPartition, Uuid};
+use protocol::{Offset, TopicIdPartition, TopicPartition, Uuid};
+use replication::bugs::HistoricalBug;
 use replication::time::Now;
 use replication::trace::{Event, Why};
 use storage::checkpoint::{RECOVERY_POINTS, read_offsets};
@@ -168,11 +169,28 @@ impl LogManager {
         damaged
     }
 
-    /// Returns `epoch`, the result of [`super::previous_broker_epoch`], or -1 if loading found a
-    /// shortened or duplicate log. The broker then counts as crashed, even if it stops before reporting it.
-    pub fn confirm_clean_shutdown(&self, epoch: BrokerEpoch) -> BrokerEpoch {
-        let is_intact = self.shortened_logs().is_empty() && self.duplicates.lock().is_empty();
-        if is_intact { epoch } else { BrokerEpoch::NONE }
+    /// Whether loading found no shortened or duplicate log. Otherwise the broker counts as having lost
+    /// data, even if it stops before reporting that.
+    pub(crate) fn are_logs_intact(&self) -> bool {
+        self.shortened_logs().is_empty() && self.duplicates.lock().is_empty()
+    }
+
+    /// Records in each directory that `incarnation` now writes to it. Returns the earlier incarnations of
+    /// which no directory has lost a write (C09), which are none unless `are_logs_intact`.
+    pub(crate) fn begin_incarnation(&self, incarnation: Uuid, are_logs_intact: bool) -> Vec<Uuid> {
+        if self.rules().has(HistoricalBug::LastKnownLeaderTrusted) {
+            return Vec::new();
+        }
+        let dirs = self.open_dirs();
+        let lists = dirs.values().filter(|_| are_logs_intact).map(|dir| dir.incarnations());
+        let common = lists.reduce(|mut common, list| {
+            common.retain(|earlier| list.contains(earlier));
+            common
+        });
+        let earlier = common.unwrap_or_default();
+        let all = [&earlier[..], &[incarnation]].concat();
+        dirs.values().for_each(|dir| dir.set_incarnations(&all));
+        earlier
     }
 
     /// Loads one directory. The outer error is fatal; the inner one only takes the directory

@@ -6,7 +6,7 @@ use replication::epoch_cache::EpochEntry;
 use super::directories::dir;
 use super::elections::{UNCLEAN, error_of};
 use super::*;
-use crate::log_reports::{LogReport, LogReports, PartitionKey};
+use crate::log_reports::{LogReport, LogReports, PartitionKey, intact_incarnations_field};
 use crate::state::recovery::RECOVERY_TIMEOUT;
 
 /// A log: its epochs with their start offsets, its high watermark and its end.
@@ -73,6 +73,16 @@ impl Cluster {
     fn register_in(&mut self, id: i32, dir: Uuid, is_clean: bool) {
         let incarnation = 1 + self.follower.offset().get() as u8;
         assert_eq!(self.register_with_dirs(id, incarnation, &[dir], is_clean), 0);
+    }
+
+    /// Registers a broker that was killed while its operating system kept running.
+    fn register_intact(&mut self, id: i32) {
+        let former = self.follower.broker(NodeId(id)).unwrap().incarnation_id;
+        let mut request = Cluster::registration(id, 1 + self.follower.offset().get() as u8);
+        request.log_dirs = vec![dir(id, 1)];
+        request.previous_broker_epoch = -1;
+        request.unknown_tagged_fields.extend(intact_incarnations_field(&[former]));
+        assert_eq!(self.send(4, request).error_code, 0);
     }
 
     fn start_with(&mut self, id: i32, log: Log) {
@@ -218,14 +228,65 @@ fn empty_replicas_wait_indefinitely_and_across_failover_c09() {
 }
 
 #[test]
-fn intact_replica_is_elected_without_an_absent_one_after_the_timeout_c09() {
-    let mut cluster = after_outage(&[3, 1, 2], 1);
-    cluster.start_wiped(3);
-    cluster.start_with(1, SHORT);
-    cluster.wait(RECOVERY_TIMEOUT.as_millis() as u64 - 1, &[(1, SHORT), (3, EMPTY)]);
+fn no_timer_elects_a_replica_that_may_lack_records_c09() {
+    for is_last_leader_wiped in [false, true] {
+        let mut cluster = after_outage(&[3, 1, 2], 1);
+        let last_leader = if is_last_leader_wiped { (3, EMPTY) } else { (3, SHORT) };
+        if is_last_leader_wiped {
+            cluster.start_wiped(3);
+        } else {
+            cluster.start_with(3, SHORT);
+        }
+        cluster.start_with(1, SHORT);
+        cluster.wait(3_600_000, &[(1, SHORT), last_leader]);
+        assert_eq!(cluster.leader(), -1);
+        assert_eq!(cluster.follower.awaited_for_comparison(cluster.partition(0)), [NodeId(2)]);
+        cluster.start_with(2, LONG);
+        assert_eq!(cluster.leader(), 2);
+    }
+}
+
+#[test]
+fn a_kill_does_not_hide_an_earlier_power_loss_c09() {
+    let mut cluster = after_outage(&[1, 2, 3], 1);
+    cluster.register_in(3, dir(3, 1), false);
+    cluster.fail_over();
+    cluster.register_intact(3);
+    cluster.report(3, SHORT, false);
+    cluster.wait(3_600_000, &[(3, SHORT)]);
     assert_eq!(cluster.leader(), -1);
-    cluster.wait(1, &[(1, SHORT), (3, EMPTY)]);
+}
+
+#[test]
+fn an_intact_last_leader_does_not_wait_for_the_elr_c09() {
+    let mut cluster = Cluster::empty();
+    (1..=3).for_each(|id| cluster.join_with_dirs(id, &[dir(id, 1)]));
+    cluster.create(&[&[1, 2, 3]], &[("min.insync.replicas", "2")]);
+    [3, 2, 1].into_iter().for_each(|id| cluster.fence(id));
+    cluster.advance_ms(SESSION_MS);
+    cluster.register_intact(1);
+    assert_eq!(
+        ClusterImage::from_snapshot(&cluster.follower.to_snapshot()).unwrap(),
+        cluster.follower
+    );
+    cluster.fail_over();
+    cluster.report(1, LONG, false);
+    assert_eq!(cluster.elr_state(), (-1, vec![], vec![2], vec![1]));
+    cluster.wait(SESSION_MS, &[(1, LONG)]);
     assert_eq!(cluster.leader(), 1);
+}
+
+#[test]
+fn an_intact_last_leader_waits_for_a_running_broker_until_the_recovery_timeout_c09() {
+    let mut cluster = after_outage(&[1, 3], 1);
+    cluster.register_intact(3);
+    cluster.report(3, SHORT, false);
+    cluster.advance_ms(RECOVERY_TIMEOUT.as_millis() as u64 - 1);
+    cluster.register_in(1, dir(1, 1), false);
+    cluster.wait(0, &[(3, SHORT)]);
+    assert_eq!(cluster.leader(), -1);
+    cluster.wait(1, &[(3, SHORT)]);
+    assert_eq!(cluster.leader(), 3);
 }
 
 #[test]
@@ -244,7 +305,8 @@ fn partition_starts_empty_once_every_replica_is_known_to_be_wiped_c09() {
 fn intact_last_leader_waits_one_session_for_brokers_that_are_down_c09() {
     for log in [SHORT, EMPTY] {
         let mut cluster = after_outage(&[1, 2, 3], 1);
-        cluster.start_with(3, log);
+        cluster.register_intact(3);
+        cluster.report(3, log, false);
         cluster.wait(SESSION_MS - 1, &[(3, log)]);
         assert_eq!(cluster.leader(), -1);
         cluster.wait(1, &[(3, log)]);
@@ -255,7 +317,8 @@ fn intact_last_leader_waits_one_session_for_brokers_that_are_down_c09() {
 #[test]
 fn last_leader_that_lost_its_tail_waits_for_a_starting_broker_and_yields_c09() {
     let mut cluster = after_outage(&[1, 2, 3], 1);
-    cluster.start_with(3, SHORT);
+    cluster.register_intact(3);
+    cluster.report(3, SHORT, false);
     cluster.wait(SESSION_MS - 1, &[(3, SHORT)]);
     cluster.register_in(1, dir(1, 1), false);
     cluster.wait(1000, &[(3, SHORT)]);
@@ -385,6 +448,22 @@ fn the_later_epoch_wins_within_the_former_elr_unless_it_conflicts_with_a_committ
     }
 }
 
+/// Broker 1 is a snapshot that ends in records which it later truncated.
+#[test]
+fn an_intact_last_leader_beats_a_restored_member_of_the_former_elr_c09() {
+    let mut cluster = Cluster::empty();
+    (1..=3).for_each(|id| cluster.join_with_dirs(id, &[dir(id, 1)]));
+    cluster.create(&[&[1, 2, 3]], &[("min.insync.replicas", "2")]);
+    [3, 1, 2].into_iter().for_each(|id| cluster.fence(id));
+    cluster.advance_ms(SESSION_MS);
+    cluster.register_intact(2);
+    [1, 3].into_iter().for_each(|id| cluster.register_in(id, dir(id, 1), false));
+    for (id, log) in (1..).zip([Log(&[(0, 0), (1, 4)], 0, 6), SHORT, EMPTY]) {
+        cluster.report(id, log, false);
+    }
+    assert_eq!(cluster.leader(), 2);
+}
+
 /// With a min ISR of 2, broker 3 left the ISR first, and the last leader has lost its records.
 #[test]
 fn a_former_elr_member_beats_an_abandoned_branch_also_after_a_failover_c09() {
@@ -407,5 +486,29 @@ fn a_former_elr_member_beats_an_abandoned_branch_also_after_a_failover_c09() {
         recovered.topics[0].partitions[0].leader_recovery_state = 0;
         assert_eq!(cluster.alter(recovered).1.error_code, 0);
         assert_eq!(cluster.follower.former_elr(cluster.topic_id(), 0), []);
+    }
+}
+
+/// Broker 1 comes back with a copy of its disk from before it truncated its records of epoch 0.
+#[test]
+fn an_isr_whose_sessions_expire_together_keeps_every_members_claim_c09() {
+    let (restored, committed) = (Log(&[(0, 0)], 0, 4), Log(&[(1, 0)], 0, 18));
+    for is_tick_first in [true, false] {
+        let mut cluster = Cluster::empty();
+        (1..=2).for_each(|id| cluster.join_with_dirs(id, &[dir(id, 1)]));
+        cluster.create(&[&[1, 2]], &[]);
+        cluster.fence(1);
+        cluster.unfence(1);
+        assert_eq!(cluster.alter(cluster.proposal(&[1, 2])).1.error_code, 0);
+        cluster.fail_over();
+        cluster.advance_ms(SESSION_MS);
+        if is_tick_first {
+            cluster.tick();
+            assert_eq!(cluster.elr_state(), (-1, vec![], vec![1, 2], vec![2]));
+        }
+        cluster.start_with(2, committed);
+        assert_eq!(cluster.elr_state(), (-1, vec![], vec![1], vec![2]));
+        cluster.start_with(1, restored);
+        assert_eq!(cluster.leader(), 2);
     }
 }

@@ -481,6 +481,30 @@ fn i15_detects_consumer_or_producer_offset_regression() {
 }
 
 #[test]
+fn i2_excuses_only_the_records_that_a_fault_has_destroyed() {
+    for has_survived in [false, true] {
+        let mut checker = healthy();
+        checker.allow_destroyed_records();
+        checker.on_replica_down(LEADER, &partition());
+        checker.on_replica_down(FOLLOWER, &partition());
+        checker.on_cluster(cluster(LEADER, 2, 2, &[LEADER]));
+        let log = [batch(0, 1, "m0"), batch(1, 1, "m1")];
+        let reopened = |end: usize| LogChange { reopened: true, ..appended(&log[..end]) };
+        let shortened = ReplicaFacts {
+            leader_epoch: LeaderEpoch(2),
+            epoch_start: Some(Offset(1)),
+            epochs: vec![(LeaderEpoch(1), Offset(0)), (LeaderEpoch(2), Offset(1))],
+            ..leader(0, 1)
+        };
+        checker.on_replica(LEADER, &partition(), shortened, reopened(1));
+        let end = 1 + usize::from(has_survived);
+        checker.on_replica(FOLLOWER, &partition(), follower(0, end as i64), reopened(end));
+        let found = Vec::from_iter(checker.violations().iter().map(|found| found.invariant));
+        assert_eq!(found, Vec::from_iter(has_survived.then_some("I2")));
+    }
+}
+
+#[test]
 fn unclean_election_relaxes_only_durability() {
     let mut checker = Checker::new(FaultModel { unclean_elections: true, ..FaultModel::default() });
     checker.on_cluster(cluster(LEADER, 1, 1, &[LEADER]));

@@ -10,7 +10,7 @@ use testkit_client::{delete_topics_request, metadata_request};
 use super::state::{recovered, state_name};
 use super::targets::{applied_to, subject};
 use super::{Injected, Run, outcome};
-use crate::action::{RunTask, Task};
+use crate::action::RunTask;
 use crate::driver::{NodeOperation, Process};
 use crate::error::{Error, Result};
 use crate::snapshot::{Node, State};
@@ -102,7 +102,7 @@ impl Run<'_> {
     }
 
     /// Replication tolerates a node's loss of data only while another ISR or ELR member is intact.
-    /// Beyond that, lost records are the action's doing and not a violation.
+    /// Beyond that, the loss of a record that no other replica has is the action's doing.
     fn before_damage(&mut self, nodes: &[NodeId]) -> Result<()> {
         let snapshot = self.driver.snapshot(true)?;
         let mut injected = self.engine.injected();
@@ -117,7 +117,8 @@ impl Run<'_> {
         });
         drop(injected);
         if is_last_copy {
-            self.expect_data_loss();
+            self.driver.expect_destroyed_records();
+            self.observer.on_data_loss();
         }
         Ok(())
     }
@@ -128,9 +129,6 @@ impl Run<'_> {
         if let Some(topic) = &task.topic {
             self.existing(topic, task.partition)?;
             self.require_running("run-task", task.node.as_slice())?;
-        }
-        if matches!(task.task, Task::EndRecoveryWait | Task::ExpireRecovery) {
-            self.expect_data_loss();
         }
         self.driver.run_task(task)?;
         Ok(Outcome { node: task.node, ..outcome("the task has run".to_owned()) })
@@ -245,8 +243,8 @@ impl Run<'_> {
         Ok(outcome(format!("all nodes are running; deleted {}", count(deleted, "topic"))))
     }
 
-    /// A wiped majority of the controllers starts a new metadata log, which the other nodes cannot
-    /// follow. The cluster then recovers only by starting over.
+    /// A wiped majority of the controllers may have lost metadata that the brokers have applied. The
+    /// cluster then recovers only by starting over.
     fn wipe_all_if_metadata_lost(&mut self) -> Result<()> {
         let (processes, wiped) = (self.driver.processes(), self.engine.injected().wiped.clone());
         let controllers = processes.iter().filter(|process| process.controller);

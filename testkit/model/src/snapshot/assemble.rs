@@ -144,6 +144,8 @@ fn partition(decided: &PartitionView, reported: &[(NodeId, &ReplicaView)]) -> Pa
         leader_epoch: decided.leader_epoch,
         isr: decided.isr.clone(),
         elr: decided.elr.clone(),
+        awaits_any_of: decided.awaits_any_of.clone(),
+        awaits_all_of: decided.awaits_all_of.clone(),
         replicas: replicas.collect(),
         removed_replicas: removed.map(|(node, view)| replica(*node, view)).collect(),
     }

@@ -32,6 +32,32 @@ impl PartitionTracker {
         }
     }
 
+    /// The leader has every committed record that a running replica has (INV-I2). This still holds when
+    /// faults have destroyed every copy of later ones.
+    pub(in crate::invariants) fn check_survivors(
+        &self,
+        controller: &PartitionFacts,
+        found: &mut Vec<Violation>,
+    ) {
+        let Some(leader) = self.replicas.get(&controller.leader) else { return };
+        let running =
+            controller.replicas.iter().filter_map(|id| Some((id, self.replicas.get(id)?)));
+        let Some((holder, best)) = running.max_by_key(|(_, replica)| replica.matched) else {
+            return;
+        };
+        let survived = best.matched.min(self.high_watermark);
+        if !leader_completeness(&leader.facts, controller, leader.matched, survived) {
+            found.push(violation(
+                "I2",
+                format!(
+                    "leader {} in epoch {} matches the committed log only up to {}, but broker {holder} \
+                     has it up to {survived}",
+                    controller.leader, leader.facts.leader_epoch, leader.matched
+                ),
+            ));
+        }
+    }
+
     /// Every running ISR or ELR member whose broker epoch matches its registration has every
     /// committed record (INV-I3, INV-I5).
     pub(super) fn check_members_complete(

@@ -3236,8 +3236,8 @@ public abstract class Action {
      *
      * <br>- <code>rebalance</code> elects the preferred replicas that are in sync.
      *
-     * <br>- <code>end-recovery-wait</code> and <code>expire-recovery</code> end the wait of a
-     * leaderless partition for the brokers that are down, and for any replica (C09).
+     * <br>- <code>end-recovery-wait</code> and <code>expire-recovery</code> end the wait of an
+     * intact last leader for the brokers that are down, and for any replica (C09).
      *
      * <br>- <code>fail-over</code> makes it forget all that is not in the metadata log, as a
      * new controller would.
