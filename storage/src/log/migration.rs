@@ -112,12 +112,17 @@ impl<D: Disk> Log<D> {
     /// start offset would rise, and the followers of this replica would delete their copies.
     ///
     /// The leader epochs show where the log started, unless it has `.deleted` files. Those are removed
-    /// only after the epochs have been checkpointed.
+    /// only after the epochs have been checkpointed. A log with flushed records and no epochs has lost
+    /// them too, so nothing but the checkpointed log start offset shows that any record was deleted.
     fn fill_lost_start(&self, bases: &mut Vec<Offset>, now: Now) -> Result<()> {
-        let (Some(&first), Some(earliest)) = (bases.first(), self.epochs.earliest()) else {
-            return Ok(());
+        let Some(&first) = bases.first() else { return Ok(()) };
+        let start = match self.epochs.earliest() {
+            Some(earliest) => earliest.start_offset.max(self.log_start_offset),
+            None if self.manifest.is_enabled && first < self.recovery_point => {
+                self.log_start_offset
+            }
+            None => return Ok(()),
         };
-        let start = earliest.start_offset.max(self.log_start_offset);
         // A log whose records are all deleted keeps an entry for the last of them, until it flushes a new one.
         let was_emptied = start == first - 1 && self.recovery_point == first;
         let was_flushed = first <= self.recovery_point;

@@ -378,7 +378,9 @@ fn r07_a_log_that_has_only_its_segments_left_reads_the_rest_from_the_tier() {
     for path in paths(&disk, DIR, "").iter().filter(|path| !segments.contains(path)) {
         disk.remove_file(path).unwrap();
     }
-    let mut reopened = restart(&disk, log.log_end_offset());
+    // With a recovery point, only a broker that has a tier would not take the remote records for lost (D02).
+    let mut reopened = restart(&disk, Offset::ZERO);
+    reopened.on_high_watermark(log.log_end_offset());
     internal::mark_tiered(&mut reopened, true, now(2_000)).unwrap();
     let (listing, offset) = (list(&tier), internal::lost_prefix(&reopened).unwrap());
     let prefix = listing.prefix(listing.only_epoch_at(offset - 1).unwrap(), offset, now(2_000));

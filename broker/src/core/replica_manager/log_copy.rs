@@ -199,7 +199,7 @@ impl ReplicaManager {
         let partition = files.partition();
         let Some(LogCopy { log, progress }) = slot.as_deref_mut() else { return Ok(()) };
         let (start, end) = (log.local_log_start_offset(), log.log_end_offset());
-        if !progress.is_complete(end, is_empty(&partition.lock().log)) {
+        if !progress.is_complete(end, is_dispensable(&partition.lock().log, log)) {
             return Ok(());
         }
         let &CopySource { leader_epoch, high_watermark, .. } = progress.source();
@@ -256,6 +256,16 @@ impl ReplicaManager {
 
 fn is_empty(log: &Log) -> bool {
     log.log_start_offset() == log.log_end_offset()
+}
+
+/// Whether `log` has no record that an incomplete `copy` lacks. The start offset of a damaged log is no
+/// evidence of that, so the leader must have deleted all its offsets. Such a log must not wait for the
+/// leader's response either, because the first fetch from the copy can already join the ISR.
+fn is_dispensable(log: &Log, copy: &Log) -> bool {
+    match damage(log) {
+        Some(_) => log.log_end_offset() <= copy.log_start_offset(),
+        None => is_empty(log),
+    }
 }
 
 /// Truncates `copy` to the part that can continue from `source`. Returns false if there is none.

@@ -3,6 +3,9 @@
 //! It never fetches from the end of the damaged log, because that would keep it in the ISR. The copy is
 //! made like that of a compacted log (`log_copy.rs`), so the old log stays until the leader has
 //! supplied all committed records.
+//!
+//! The copy takes nothing from the damaged log, not even its start offset: a log that has lost its first
+//! segment can look as if those records had been deleted.
 
 use std::sync::Arc;
 
@@ -22,11 +25,12 @@ impl ReplicaManager {
             && !self.logs.rules().has(HistoricalBug::LostLogStaysEligible)
     }
 
-    /// Begins a copy that starts at `start`, in place of any earlier one.
+    /// Begins a copy, in place of any earlier one. Unless the leader has reported its log start offset, the
+    /// copy starts at 0. A leader that starts later then responds with `OFFSET_OUT_OF_RANGE` (T11).
     pub(super) fn begin_repair(
         &self,
         partition: &Arc<Partition>,
-        start: Offset,
+        leader_start: Option<Offset>,
     ) -> Result<(), ReplicaError> {
         let (metadata, id) = (self.metadata(), partition.id());
         let image = metadata.image.partition(id.topic_id, id.topic_partition.partition);
@@ -36,6 +40,7 @@ impl ReplicaManager {
         }
         let leader_epoch = partition.lock().state.leader_epoch();
         self.remove_copy(partition, leader_epoch);
+        let start = leader_start.unwrap_or(Offset::ZERO);
         self.begin_copy(partition, &CopySource::unknown(leader_epoch, start))
     }
 

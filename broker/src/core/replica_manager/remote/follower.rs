@@ -7,7 +7,7 @@ use std::time::Duration;
 use fetcher::ReplicaError;
 use protocol::{LeaderEpoch, Offset};
 use replication::internal::{CopyProgress, CopySource, LocalLogStart};
-use storage::internal::restore_copy;
+use storage::internal::{damage, restore_copy};
 
 use super::{Found, Query, ReadKey};
 use crate::core::journal::EVENT_LOGGER;
@@ -51,9 +51,10 @@ pub(crate) fn restore(
     replicas.change_copy(partition, leader_epoch, |slot| {
         let replica = partition.lock();
         let (dir, config) = (replica.log.dir().to_owned(), replica.log.config().clone());
-        // A log that was once compacted keeps its removal offset (T13).
+        // A log that was once compacted keeps its removal offset (T13), unless it is damaged (D03).
         let reported = slot.take().map(|copy| copy.progress.source().compaction.removal_offset);
-        let removal = reported.unwrap_or_default().max(replica.log.removal_offset());
+        let own = damage(&replica.log).is_none().then(|| replica.log.removal_offset());
+        let removal = reported.max(own).unwrap_or_default();
         drop(replica);
         let (of, start) = ((name.clone(), config), (log_start, &prefix));
         let mut log = restore_copy(replicas.logs.disk(), &dir, of, start, replicas.now())?;
