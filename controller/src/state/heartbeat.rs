@@ -148,12 +148,17 @@ impl BrokerSessions {
         }
     }
 
-    /// The unfenced broker whose session expired first, if any.
-    pub fn stalest(&self, image: &ClusterImage, now: Instant) -> Option<NodeId> {
+    /// The unfenced brokers whose sessions have expired.
+    pub fn expired(&self, image: &ClusterImage, now: Instant) -> Vec<NodeId> {
         let expired = image.brokers().filter(|broker| {
             !broker.fenced && !self.has_valid_session(broker.id, broker.epoch, now)
         });
-        expired.map(|broker| broker.id).min_by_key(|id| {
+        expired.map(|broker| broker.id).collect()
+    }
+
+    /// The unfenced broker whose session expired first, if any.
+    pub fn stalest(&self, image: &ClusterImage, now: Instant) -> Option<NodeId> {
+        self.expired(image, now).into_iter().min_by_key(|id| {
             (self.by_broker.get(id).map_or(Instant::ZERO, |session| session.last), *id)
         })
     }

@@ -250,11 +250,11 @@ impl ControllerState {
         Decision { records: self.take_batch(), response }
     }
 
-    /// Runs periodic work: fences at most one expired broker (C01), completes recoveries (C09),
+    /// Runs periodic work: fences expired brokers (C01), completes recoveries (C09),
     /// rebalances to preferred leaders and runs unclean elections where enabled (C05).
     pub fn on_tick(&mut self, now: Now) -> Vec<MetadataRecord> {
         let now = Now { monotonic: self.without_stalls(now.monotonic), ..now };
-        self.fence_one_stale_broker(now.monotonic);
+        self.fence_stale_brokers(now.monotonic);
         self.recover_partitions(now.monotonic, Duration::ZERO);
         if self.config.auto_leader_rebalance && now.monotonic >= self.next_rebalance {
             self.next_rebalance = now.monotonic + self.config.leader_imbalance_check_interval;

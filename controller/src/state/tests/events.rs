@@ -39,6 +39,7 @@ fn leader_fencing_shutdown_and_restart_are_traced() {
         ]
     );
     cluster.advance_ms(20_000);
+    cluster.heartbeat(3, HeartbeatOptions::default());
     let traced = cluster.traced(|cluster| assert_eq!(cluster.register(1, 250).error_code, 0));
     assert_eq!(
         traced,

@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use protocol::NodeId;
+use replication::trace::Event;
 use serde_json::{Value, json};
 use storage::Disk;
 use testkit_model::Action;
+use testkit_model::action::Plane;
 
 use super::{RandomRun, Script, SimPlan};
+use crate::disk::CrashKind;
 use crate::{SimSetup, Simulation, log_dir};
 
 #[track_caller]
@@ -19,6 +22,10 @@ fn assert_passes(script: &Script, plan: &SimPlan) {
     if let Err(failure) = RandomRun::new(script.clone(), plan).play(None) {
         panic!("{}", failure.whole);
     }
+}
+
+fn perform(simulation: &mut Simulation, action: Value) -> Result<()> {
+    simulation.perform(&Action::from_json(action.clone())?).context(action).map(drop)
 }
 
 /// Within one step, a fetch lets the leader commit and acknowledge a record, and reading the
@@ -134,9 +141,6 @@ fn recovery_timeout_starts_when_a_slow_disk_unblocks_its_node() {
 /// Only the tier has the batch that the retry repeats, so the leader must wait for it (R07).
 #[test]
 fn leader_without_its_producer_state_does_not_append_a_retry_again() -> Result<()> {
-    fn perform(simulation: &mut Simulation, action: Value) -> Result<()> {
-        simulation.perform(&Action::from_json(action.clone())?).context(action).map(drop)
-    }
     let (leader, setup) =
         (NodeId(1), SimSetup::new(1).set("remote.log.storage.system.enable", true));
     let simulation = &mut setup.set("remote.log.manager.task.interval.ms", 100).start()?;
@@ -167,4 +171,78 @@ fn leader_without_its_producer_state_does_not_append_a_retry_again() -> Result<(
     retry["offset"] = 1.into();
     perform(simulation, json!({ "produce": retry }))?;
     perform(simulation, json!({ "consume": { "topic": "t", "values": ["a", "b"] } }))
+}
+
+/// One response shrinks the ISRs of the topic and of the transaction log. That commits the decision, and
+/// the marker then waits for its flush. The confirmation could not have committed it (INV-I17).
+#[test]
+fn an_append_that_follows_an_isr_change_may_wait_for_its_flush() -> Result<()> {
+    // The random topic ids decide which of the two changes is applied first.
+    let reached = (1..=8).map(appends_marker_right_after_isr_change).collect::<Result<Vec<_>>>()?;
+    assert!(reached.contains(&true));
+    Ok(())
+}
+
+fn appends_marker_right_after_isr_change(seed: u64) -> Result<bool> {
+    let simulation = &mut SimSetup::new(seed)
+        .set("log.flush.interval.messages", 1)
+        .set("min.insync.replicas", 1)
+        .set("transaction.state.log.min.isr", 1)
+        .start()?;
+    simulation.wait_until_all_live()?;
+    simulation.create_topic("t", &[&[1, 2, 3]], &[])?;
+    perform(simulation, json!({ "move-coordinator": { "transaction": "x", "to": 1 } }))?;
+    perform(
+        simulation,
+        json!({ "produce": { "topic": "t", "transaction": "x", "values": ["a"] } }),
+    )?;
+    simulation.isolate(NodeId(1), Plane::Data);
+    perform(simulation, json!({ "produce": { "topic": "t", "acks": "1", "values": ["b"] } }))?;
+    perform(simulation, json!({ "commit": { "transaction": "x" } }))?;
+    perform(simulation, json!({ "wait": { "topic": "t", "high_watermark": 3 } }))?;
+    simulation.check_everything()?;
+
+    let entries = simulation.trace.since(0);
+    let mut own = entries.iter().filter(|entry| {
+        entry.node == NodeId(1) && entry.event.partition().is_some_and(|name| &*name.topic == "t")
+    });
+    let marker = own.rfind(|entry| matches!(entry.event, Event::AppendedAsLeader { .. }));
+    let at = marker.context("no marker")?.at.monotonic;
+    Ok(own.any(|entry| matches!(entry.event, Event::IsrChanged { .. }) && entry.at.monotonic == at))
+}
+
+/// The copy ends in a record that its broker has truncated since, and no high watermark has been
+/// checkpointed. The other log must win, whichever broker led or registers last (C09, INV-I3).
+#[test]
+fn a_restored_disk_does_not_win_the_election_after_an_outage() -> Result<()> {
+    let cases = [(1, 2, 2), (2, 1, 1), (2, 3, 3), (3, 2, 2), (1, 2, 1), (3, 2, 3)];
+    for (restored, intact, last_leader) in cases {
+        let setup = SimSetup::new(1).set("replica.high.watermark.checkpoint.interval.ms", 600_000);
+        let simulation = &mut setup.set("min.insync.replicas", 1).start()?;
+        simulation.wait_until_all_live()?;
+        simulation.create_topic("t", &[&[restored, intact]], &[])?;
+        perform(simulation, json!({ "wait": { "topic": "t", "leader": restored } }))?;
+        simulation.isolate(NodeId(restored), Plane::Data);
+        perform(simulation, json!({ "produce": { "topic": "t", "acks": "1", "values": ["x"] } }))?;
+        let backup = simulation.back_up(NodeId(restored));
+        perform(simulation, json!({ "move-leader": { "topic": "t", "to": intact } }))?;
+        simulation.heal_network();
+        perform(simulation, json!({ "produce": { "topic": "t", "values": ["a", "b"] } }))?;
+        simulation.wait_for_isr("t", 0, &[restored, intact])?;
+        if last_leader == restored {
+            perform(simulation, json!({ "move-leader": { "topic": "t", "to": restored } }))?;
+        }
+
+        (1..=3).try_for_each(|node| simulation.crash(NodeId(node), CrashKind::KeepPageCache))?;
+        simulation.restore(NodeId(restored), &backup)?;
+        (1..=3).try_for_each(|node| simulation.start(NodeId(node)))?;
+        simulation.run_until(
+            "a healthy cluster",
+            Duration::from_secs(30),
+            Simulation::is_healthy,
+        )?;
+        perform(simulation, json!({ "consume": { "topic": "t", "values": ["a", "b"] } }))?;
+        simulation.check_everything()?;
+    }
+    Ok(())
 }
