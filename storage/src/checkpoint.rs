@@ -396,19 +396,36 @@ pub fn read_clean_shutdown<D: Disk>(disk: &D, dir: &Path) -> Result<Option<Clean
         Err(LogError::CorruptFile { .. }) => String::new(),
         Err(error) => return Err(error),
     };
-    let broker_epoch = text
-        .split_once("\"brokerEpoch\":")
-        .and_then(|(_, rest)| {
-            let end = rest.find([',', '}'])?;
-            rest[..end].trim().parse().ok()
-        })
-        .map_or(BrokerEpoch::NONE, BrokerEpoch);
+    let marker = serde_json::from_str::<CleanShutdownMarker>(&text).ok();
+    let intact = marker.filter(|marker| {
+        marker.crc32c.is_none() || *marker == CleanShutdownMarker::of(marker.broker_epoch)
+    });
+    let broker_epoch = intact.map_or(BrokerEpoch::NONE, |marker| BrokerEpoch(marker.broker_epoch));
     Ok(Some(CleanShutdown { broker_epoch }))
+}
+
+/// The contents of the clean shutdown marker.
+#[derive(PartialEq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct CleanShutdownMarker {
+    #[serde(default)]
+    version: i32,
+    broker_epoch: i64,
+    /// The epoch's checksum, which Kafka and earlier releases omit and ignore. The controller would take
+    /// an epoch that damage has raised for one of another cluster, and never register the broker (C02).
+    crc32c: Option<u32>,
+}
+
+impl CleanShutdownMarker {
+    fn of(broker_epoch: i64) -> Self {
+        Self { version: 0, broker_epoch, crc32c: Some(crc32c::crc32c(&broker_epoch.to_be_bytes())) }
+    }
 }
 
 /// Writes the clean shutdown marker. All other data must already be durable.
 pub fn write_clean_shutdown<D: Disk>(disk: &D, dir: &Path, epoch: BrokerEpoch) -> Result<()> {
-    let text = format!("{{\"version\":0,\"brokerEpoch\":{epoch}}}");
+    let text = serde_json::to_string(&CleanShutdownMarker::of(epoch.get()));
+    let text = text.map_err(io::Error::from).at("write to", dir)?;
     write_atomically(disk, dir, CLEAN_SHUTDOWN, text.as_bytes())
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use protocol::{NodeId, Offset, TopicPartition, Uuid};
 use serde_json::{Value, json};
-use storage::checkpoint::CLEAN_SHUTDOWN;
+use storage::checkpoint::{CLEAN_SHUTDOWN, LOG_START_OFFSETS};
 use storage::memory::{Crash, SimDisk};
 use testkit::model::Action;
 use testkit::sim::internal::FileDamage;
@@ -286,12 +286,20 @@ fn d03_a_damaged_identity_loses_no_record() -> Result<()> {
     Ok(())
 }
 
-/// The path of a file of the stopped victim, and the position that follows `prefix` in it.
-fn digit_after(name: &str, prefix: &str) -> Result<(PathBuf, u64)> {
-    let disk = stopped(Moment::AfterStop, "highwater")?.0.simulation.node(VICTIM).disk.clone();
-    let (path, bytes) = disk.files(&log_dir(0), name).pop().context("no such file")?;
-    let at = String::from_utf8_lossy(&bytes).find(prefix).context("no such entry")?;
-    Ok((path, (at + prefix.len()) as u64))
+#[test]
+fn d01_a_wrong_bit_in_the_log_start_checkpoint_deletes_nothing() -> Result<()> {
+    let survives_under = |rules| -> Result<Result<bool>> {
+        let disk = stopped(Moment::AfterStop, rules)?.0.simulation.node(VICTIM).disk.clone();
+        let (path, bytes) = disk.files(&log_dir(0), LOG_START_OFFSETS).pop().context("no file")?;
+        let entry = "plain 0 2";
+        let at = String::from_utf8_lossy(&bytes).find(entry).context("no entry")?;
+        // The 2 becomes a 6.
+        let selector = (at + entry.len() - 1) as u64 * 8 + 2;
+        Ok(survives(&(Moment::AfterStop, path, FileDamage::WrongBit), selector, rules))
+    };
+    ensure!(survives_under("highwater")??);
+    ensure!(survives_under("damage-not-repaired")?.is_err(), "the bit does no harm");
+    Ok(())
 }
 
 /// The controller refuses a broker whose last epoch is beyond the end of the metadata log (C02).
@@ -317,12 +325,9 @@ fn d02_the_damage_that_kafkas_rules_spread_is_repaired() -> Result<()> {
     let segments = |topic: &str| disk.files(&log_dir(0).join(format!("{topic}-0")), ".log");
     let (active, _) = segments("plain").pop().context("no segment")?;
     let (compacted, _) = segments("compacted").swap_remove(0);
-    let (starts, start_digit) = digit_after("log-start-offset-checkpoint", "plain 0 ")?;
     for (case, selector) in [
         ((Moment::AfterKill, active, FileDamage::WrongBit), 6 * 8),
         ((Moment::AfterStop, compacted, FileDamage::Emptied), 0),
-        // The offset 2 becomes 6.
-        ((Moment::AfterStop, starts, FileDamage::WrongBit), start_digit * 8 + 2),
     ] {
         ensure!(survives(&case, selector, "highwater").with_context(|| format!("{case:?}"))?);
         let unrepaired = survives(&case, selector, "damage-not-repaired");

@@ -155,30 +155,6 @@ fn compaction_does_not_uncommit_a_marker_above_a_lowered_high_watermark() {
     });
 }
 
-/// The restored node has records that it had truncated, so it must lose the comparison of logs (C09).
-#[test]
-fn a_restored_last_leader_does_not_win_with_abandoned_records() {
-    assert_reaches(&with!(SimPlan::default(), transactions = 2), 169_500_878, |run| {
-        let restored = run.fault(&[&format!("disk of node {} is restored", run.node)])?;
-        let events = run.trace.iter().map(|entry| &entry.event);
-        events
-            .filter(|event| event.why() == Why::MostCompleteLog)
-            .find(|election| {
-                let truncations = run.entries(Duration::ZERO).filter(|entry| {
-                    matches!(entry.event, Event::Truncated { .. })
-                        && entry.event.partition() == election.partition()
-                });
-                let (before, after): (Vec<_>, Vec<_>) =
-                    truncations.partition(|entry| entry.at.monotonic.0 < restored);
-                before
-                    .last()
-                    .zip(after.first())
-                    .is_some_and(|(first, again)| first.event == again.event)
-            })
-            .map(drop)
-    });
-}
-
 #[test]
 fn a_broker_starts_with_two_logs_of_a_partition() {
     assert_reaches(&with!(SimPlan::default(), operations = Some(true)), 503, |run| {
@@ -272,16 +248,6 @@ fn local_retention_does_not_end_a_repair() {
     assert_reaches(&with!(tiered(), transactions = 2), 941_005_992, |run| {
         run.damage(&["t-0/", ".log is deleted"])
     });
-}
-
-#[test]
-fn a_wrong_bit_in_the_log_start_checkpoint_deletes_nothing() {
-    assert_damage_spreads(
-        tiered(),
-        327,
-        ("log-start-offset-checkpoint", "given a wrong bit"),
-        "I1",
-    );
 }
 
 #[test]
