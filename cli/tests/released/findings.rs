@@ -172,12 +172,14 @@ fn search_accepts_a_directory_with_released_findings() {
 #[test]
 #[ignore = "needs confluent-kafka"]
 fn finding_fails_until_the_program_is_repaired() {
-    // A replay mostly waits for its services to be idle.
-    std::thread::scope(|scope| {
-        for finding in FINDINGS {
-            scope.spawn(move || assert_fails_until_repaired(&finding));
-        }
-    });
+    // A replay mostly waits for its services to be idle, but too many clusters miss their heartbeats.
+    for findings in FINDINGS.chunks(5) {
+        std::thread::scope(|scope| {
+            for finding in findings {
+                scope.spawn(move || assert_fails_until_repaired(finding));
+            }
+        });
+    }
 }
 
 fn assert_fails_until_repaired(finding: &Finding) {
