@@ -192,7 +192,7 @@ async fn serve(
         std::future::pending::<()>().await;
     };
     let core = node.broker().cloned();
-    let rejection = async move { membership?.rejection(core?).await };
+    let rejection = async { membership.as_mut()?.rejection(core?).await };
     tokio::select! {
         () = announce => {}
         () = stop => {}
@@ -203,6 +203,9 @@ async fn serve(
     }
     tracing::info!(%id, "stopping");
     node.stop().await;
+    if let Some(membership) = membership {
+        membership.leave().await;
+    }
     tracing::info!(%id, "stopped");
     Ok(())
 }

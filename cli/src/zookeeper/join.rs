@@ -1,6 +1,7 @@
 //! Takes a broker in ZooKeeper mode to the point where it can start: as a member of a stand-in's
 //! cluster or, beside a real ZooKeeper, as a cluster of its own.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,12 +18,14 @@ use protocol::{ErrorCode, NodeId, UnknownTaggedField};
 use storage::{METADATA_DIR, RealDisk, checkpoint};
 
 use super::broker_settings::{BrokerSettings, Quorum};
+use super::lock::{Lock, LockError};
 use super::probe::{Service, StandIn, identify};
 use super::{free_loopback_port, security};
 use crate::log_dirs;
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const SESSION_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const START_EMPTY: &str = "delete the broker's data directory, volume or container to start empty";
 const LOST_DATA: &str = "the stand-in has lost its data, or zookeeper.connect names another one. \
     Restore its data directory, which belongs on a volume";
@@ -32,6 +35,8 @@ pub struct Membership {
     session_timeout: Duration,
     /// `None` for a broker that serves alone.
     join: Option<Join>,
+    /// Held by a broker that serves alone, unless its ZooKeeper requires credentials.
+    lock: Option<Lock>,
 }
 
 /// A broker's request to join, and the stand-in that it is for.
@@ -54,7 +59,7 @@ struct Candidate {
 /// Waits for `zookeeper.connect`, and rewrites `assembled` for KRaft mode.
 ///
 /// The first line of output has to name the remedy if the broker exits beside a real ZooKeeper, so
-/// nothing may be logged before this returns.
+/// nothing without it may be logged before this returns.
 pub async fn join(assembled: &mut Assembled, is_container: bool) -> Result<Membership> {
     let candidate = Candidate::new(BrokerSettings::parse(&assembled.settings)?, is_container)?;
     let hint = match candidate.config.topics.offsets_replication_factor {
@@ -63,13 +68,12 @@ pub async fn join(assembled: &mut Assembled, is_container: bool) -> Result<Membe
     };
     assembled.warnings.extend_from_slice(&candidate.settings.warnings);
     loop {
-        match identify(&candidate.settings.connect.servers, hint).await? {
-            Service::ZooKeeper(address) => return candidate.serve_alone(&address, assembled),
-            Service::StandIn(stand_in) => {
-                if let Some(membership) = candidate.join(stand_in, assembled).await? {
-                    return Ok(membership);
-                }
-            }
+        let membership = match identify(&candidate.settings.connect.servers, hint).await? {
+            Service::ZooKeeper(address) => candidate.serve_alone(&address, assembled).await?,
+            Service::StandIn(stand_in) => candidate.join(stand_in, assembled).await?,
+        };
+        if let Some(membership) = membership {
+            return Ok(membership);
         }
     }
 }
@@ -98,7 +102,12 @@ impl Candidate {
         self.config.log.metadata_dir.join(METADATA_DIR).exists()
     }
 
-    fn serve_alone(&self, address: &HostAndPort, assembled: &mut Assembled) -> Result<Membership> {
+    /// Returns `None` if ZooKeeper is not serving requests.
+    async fn serve_alone(
+        &self,
+        address: &HostAndPort,
+        assembled: &mut Assembled,
+    ) -> Result<Option<Membership>> {
         let factor = self.config.topics.offsets_replication_factor;
         ensure!(
             factor == 1,
@@ -113,22 +122,41 @@ impl Candidate {
             self.config.log.metadata_dir.display()
         );
         let id = self.id.unwrap_or(self.settings.first_generated_id);
-        // Only one id may begin a cluster, so brokers with distinct ids never form separate ones.
-        ensure!(
-            self.settings.id.is_none_or(|id| id == 1) || self.has_own_metadata(),
-            "change the ZooKeeper image too: {address} is a real ZooKeeper, through which \
-             Highwater brokers cannot form a cluster, and broker {id} may be one of several; if it \
-             is the only one, set broker.id=1"
-        );
+        let stored = self.stored_cluster_id.clone();
+        let cluster_id = stored.unwrap_or_else(|| random_uuid().to_base64());
+        let dir = std::path::absolute(&self.config.log.metadata_dir)?;
+        let holder = format!("{cluster_id} {}:{}", host_name(), dir.display());
+        let lock = match Lock::acquire(&self.settings.connect, holder).await {
+            Ok(lock) => Some(lock),
+            Err(LockError::Held(error)) => return Err(error),
+            Err(LockError::ZooKeeper(error)) if error.kind() == ErrorKind::PermissionDenied => {
+                // Without the lock, only one id may begin a cluster.
+                ensure!(
+                    self.settings.id == Some(1) || self.has_own_metadata(),
+                    "change the ZooKeeper image too: {address} is a real ZooKeeper and {error}, so \
+                     this broker may be one of several; if it is the only one, set broker.id=1"
+                );
+                None
+            }
+            Err(LockError::ZooKeeper(error)) => {
+                tracing::warn!(
+                    "waiting for the real ZooKeeper to serve requests ({error}); to do without \
+                     it, change the ZooKeeper image too"
+                );
+                tokio::time::sleep(SESSION_RETRY_INTERVAL).await;
+                return Ok(None);
+            }
+        };
         // This must be seen at any log level.
         eprintln!(
-            "highwater: {address} is a real ZooKeeper, which Highwater does not use, so broker {id} \
-             serves alone; to form a cluster with other brokers, change the ZooKeeper image too"
+            "highwater: {address} is a real ZooKeeper, which cannot hold Highwater's metadata, so \
+             broker {id} serves alone; to form a cluster with other brokers, change the ZooKeeper \
+             image too"
         );
         assembled.settings = self.settings.for_node(id, &Quorum::Own(free_loopback_port()?));
-        let stored = self.stored_cluster_id.clone();
-        assembled.cluster_id = stored.or_else(|| Some(random_uuid().to_base64()));
-        Ok(Membership { session_timeout: self.config.liveness.session_timeout, join: None })
+        assembled.cluster_id = Some(cluster_id);
+        let session_timeout = self.config.liveness.session_timeout;
+        Ok(Some(Membership { session_timeout, join: None, lock }))
     }
 
     /// Returns `None` if the stand-in has stopped responding.
@@ -162,7 +190,7 @@ impl Candidate {
         assembled.settings = self.settings.for_node(id, &Quorum::StandIn { voters, others });
         assembled.cluster_id = Some(cluster_id);
         let session_timeout = Duration::from_millis(response.session_timeout_ms);
-        Ok(Some(Membership { session_timeout, join: Some(join) }))
+        Ok(Some(Membership { session_timeout, join: Some(join), lock: None }))
     }
 
     fn check_cluster(&self, cluster_id: &str) -> Result<()> {
@@ -181,8 +209,7 @@ impl Candidate {
     }
 
     fn request(&self) -> JoinRequest {
-        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let listeners = self.config.listeners.effective_advertised(&host, |_| None);
+        let listeners = self.config.listeners.effective_advertised(&host_name(), |_| None);
         let mut request = JoinRequest::default();
         request.chroot.clone_from(&self.settings.connect.chroot);
         request.broker_id = self.id;
@@ -197,6 +224,10 @@ impl Candidate {
         }
         request
     }
+}
+
+fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 impl Join {
@@ -266,10 +297,20 @@ impl Membership {
         self.join.iter().flat_map(|join| join_registration_fields(&join.request)).collect()
     }
 
-    /// Waits for the broker's registration, and returns the cause if it cannot succeed. As with
+    /// Returns the cause if the broker cannot register, or loses its lock to another one. As with
     /// ZooKeeper, the broker then exits, where a KRaft broker keeps trying.
-    pub async fn rejection(self, core: Arc<Broker>) -> Option<anyhow::Error> {
-        self.wait_for_registration(&core).await.err()
+    pub async fn rejection(&mut self, core: Arc<Broker>) -> Option<anyhow::Error> {
+        if let Err(error) = self.wait_for_registration(&core).await {
+            return Some(error);
+        }
+        self.lock.as_mut()?.lost().await
+    }
+
+    /// Lets another broker serve alone, once this one has stopped.
+    pub async fn leave(self) {
+        if let Some(lock) = self.lock {
+            lock.release().await;
+        }
     }
 
     /// Another broker may have registered since the dry run, with the same id or another chroot.

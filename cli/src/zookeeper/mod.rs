@@ -14,16 +14,20 @@
 //! | broker | `broker_settings.rs` | ZooKeeper-era keys and their KRaft equivalents |
 //! | | `probe.rs` | finds out what is behind `zookeeper.connect` |
 //! | | `join.rs` | joins a stand-in, or serves alone |
+//! | | `lock.rs` | keeps a second broker from serving alone beside the same real ZooKeeper |
+//! | | `session.rs` | the part of ZooKeeper's protocol that the lock needs |
 
 mod acl_requests;
 mod broker_settings;
 mod client_port;
 mod data_dir;
 mod join;
+mod lock;
 mod probe;
 pub mod scripts;
 mod security;
 mod server_config;
+mod session;
 pub mod stand_in;
 mod zoo_cfg;
 

@@ -2,6 +2,7 @@
 
 mod acls;
 mod brokers;
+mod mock;
 mod real_server;
 mod stand_in;
 mod zoo_cfg;

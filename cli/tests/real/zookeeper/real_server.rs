@@ -1,15 +1,11 @@
 //! Brokers whose `zookeeper.connect` names a real ZooKeeper, or nothing that responds.
 
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
-
+use anyhow::Context;
 use protocol::ErrorCode;
 use rustix::process::Signal;
 use testkit::client::new_topic_request;
 
+use super::mock::Mock;
 use super::{Setup, expect_failure};
 use crate::support::{permit, retry};
 
@@ -22,39 +18,9 @@ const RESPONSES: [&str; 3] = [
 const ONE_REPLICA: &str = "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1";
 const REMEDY: &str = "change the ZooKeeper image too";
 
-/// Sends one response to every command, on the port of server 0, until it is dropped.
-struct Mock {
-    address: String,
-    is_stopped: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl Mock {
-    fn start(setup: &Setup, response: &'static str) -> Mock {
-        let (address, is_stopped) = (setup.server(0).to_string(), Arc::new(AtomicBool::new(false)));
-        // A child that another test is spawning can still hold the previous mock's socket.
-        let listener = retry("the port", || Ok(TcpListener::bind(&address)?));
-        let stop = is_stopped.clone();
-        let thread = std::thread::spawn(move || {
-            for mut stream in listener.incoming().flatten() {
-                if stop.load(Ordering::SeqCst) {
-                    return;
-                }
-                let _ = stream.read_exact(&mut [0; 4]);
-                let _ = stream.write_all(response.as_bytes());
-            }
-        });
-        Mock { address, is_stopped, thread: Some(thread) }
-    }
-}
-
-impl Drop for Mock {
-    fn drop(&mut self) {
-        self.is_stopped.store(true, Ordering::SeqCst);
-        let _ = TcpStream::connect(&self.address);
-        let _ = self.thread.take().map(JoinHandle::join);
-    }
-}
+const ZNODE: &str = "/highwater-broker";
+const HELD: &str = "another running broker holds";
+const STARTED: &str = "] started (kafka.server.KafkaServer)";
 
 #[test]
 fn broker_with_replicated_offsets_exits_and_its_first_line_has_the_remedy() {
@@ -107,19 +73,86 @@ fn broker_that_serves_alone_with_an_authorizer_logs_in_to_its_own_controller() {
 }
 
 #[test]
-fn of_brokers_with_ids_only_the_first_serves_alone() {
+fn second_broker_exits_unless_it_has_its_own_chroot() {
     let _permit = permit::shared();
     let setup = Setup::new();
-    let _mock = Mock::start(&setup, RESPONSES[0]);
-    let with_id = |id: u16| format!("{ONE_REPLICA} KAFKA_BROKER_ID={id}");
-    for id in [0, 2] {
-        expect_failure(setup.broker(id, &with_id(id)), "may be one of several");
+    let mock = Mock::start(&setup, RESPONSES[0]);
+    mock.state().session_timeout_ms = 300;
+    let _first = setup.running_broker(0, ONE_REPLICA);
+    for id in ["", "KAFKA_BROKER_ID=1"] {
+        let output = expect_failure(setup.broker(1, &format!("{ONE_REPLICA} {id}")), HELD);
+        assert!(output.lines().next().unwrap().contains(REMEDY), "{output}");
     }
-    setup.running_broker(1, &with_id(1)).interrupt();
+    let chroot = format!("KAFKA_ZOOKEEPER_CONNECT={}/a/b", setup.server(0));
+    let _second = setup.running_broker(1, &format!("{ONE_REPLICA} KAFKA_BROKER_ID=2 {chroot}"));
+    assert!(mock.owner(&format!("/a/b{ZNODE}")).is_some());
+}
+
+#[test]
+fn stopped_broker_releases_its_znode_and_a_killed_one_delays_only_other_brokers() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let mock = Mock::start(&setup, RESPONSES[0]);
+    setup.running_broker(0, ONE_REPLICA).interrupt();
+    assert_eq!(mock.owner(ZNODE), None);
+
+    let settings = format!("{ONE_REPLICA} KAFKA_BROKER_SESSION_TIMEOUT_MS=2000");
+    setup.running_broker(0, &settings).stop(Signal::KILL);
+    let first = mock.owner(ZNODE).unwrap();
+    let mut restarted = setup.running_broker(0, &settings);
+    mock.state().end_session(first);
+    let second = retry("a new znode", || mock.owner(ZNODE).context("there is none"));
+
+    restarted.stop(Signal::KILL);
+    let mut replacement = setup.broker(1, ONE_REPLICA);
+    replacement.wait_for_output("waiting for the session that holds");
+    mock.state().end_session(second);
+    replacement.wait_for_output(STARTED);
+}
+
+#[test]
+fn broker_outlasts_an_outage_and_an_expired_session_but_exits_if_another_took_its_znode() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let mock = Mock::start(&setup, RESPONSES[1]);
+    mock.state().session_timeout_ms = 300;
+    mock.state().is_serving = false;
+    let mut broker = setup.broker(0, ONE_REPLICA);
+    broker.wait_for_output("waiting for the real ZooKeeper");
+    mock.state().is_serving = true;
+    broker.wait_for_output(STARTED);
+    let first = mock.owner(ZNODE).unwrap();
+
+    mock.state().is_serving = false;
+    broker.wait_for_output("reconnecting to ZooKeeper");
+    let created = setup.client(0).call(5, new_topic_request("t", 1, 1)).unwrap();
+    assert_eq!(created.topics[0].error_code, 0);
+    mock.state().is_serving = true;
+    retry("the session to resume", || {
+        anyhow::ensure!(mock.state().resumed.contains(&first));
+        Ok(())
+    });
+
+    mock.state().end_session(first);
+    let second = retry("a new znode", || mock.owner(ZNODE).context("there is none"));
+    mock.state().znodes.insert(ZNODE.to_owned(), second + 1000);
+    expect_failure(broker, HELD);
+}
+
+#[test]
+fn beside_a_zookeeper_that_requires_credentials_only_broker_1_begins_a_cluster() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let mock = Mock::start(&setup, RESPONSES[0]);
+    setup.running_broker(0, ONE_REPLICA).interrupt();
+    mock.state().requires_credentials = true;
+    for id in ["", "KAFKA_BROKER_ID=2"] {
+        expect_failure(setup.broker(1, &format!("{ONE_REPLICA} {id}")), "may be one of several");
+    }
+    setup.running_broker(1, &format!("{ONE_REPLICA} KAFKA_BROKER_ID=1")).interrupt();
 
     // A broker that has served alone keeps its data, whatever its id.
     setup.running_broker(0, ONE_REPLICA).interrupt();
-    setup.running_broker(0, &with_id(1001)).interrupt();
 }
 
 /// Docker's port forwarder accepts and closes connections while its container starts.
