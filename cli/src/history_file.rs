@@ -1,5 +1,6 @@
 //! `check --history`: validates a recorded client history ([`testkit::history`]).
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufReader, Write};
 use std::path::Path;
@@ -16,7 +17,8 @@ const MAX_LINE_CHARS: usize = 160;
 /// Checks a history file and prints each violation with the operations involved.
 ///
 /// # Errors
-/// Fails if the file is unreadable, malformed or empty, or if it contains a violation.
+/// Fails if the file is unreadable, malformed or empty, if it contains a violation, or if no final
+/// read of some partition succeeded although one was tried.
 pub fn check_file(path: &Path, result: &mut Value, out: &mut dyn Write) -> Result<()> {
     let shown = path.display();
     let file = File::open(path).with_context(|| format!("cannot read {shown}"))?;
@@ -48,14 +50,7 @@ pub fn check_file(path: &Path, result: &mut Value, out: &mut dyn Write) -> Resul
         let unseen = report.unseen;
         writeln!(out, "{unseen} acknowledged records were never read, so they may have been lost")?;
     }
-    let is_failed_final_read = |it: &&Operation| {
-        matches!(
-            (&it.act, it.phase),
-            (Action::Poll { is_final: true, .. }, Phase::Fail | Phase::Info)
-        )
-    };
-    let failed_reads = operations.iter().filter(is_failed_final_read);
-    let unread = Vec::from_iter(failed_reads.map(|read| &read.partition));
+    let unread = failed_final_reads(operations);
     if let Some(partition) = unread.first() {
         writeln!(
             out,
@@ -90,6 +85,10 @@ pub fn check_file(path: &Path, result: &mut Value, out: &mut dyn Write) -> Resul
         "not_checked": Value::from_iter(history.unchecked_rules().iter().map(ToString::to_string)),
     });
     match (report.broken.len(), skipped) {
+        (0, _) if !unread.is_empty() => bail!(
+            "no verdict, because a loss would go unnoticed; repeat the final read as a new process \
+             until it succeeds"
+        ),
         (0, None) => writeln!(out, "no violations found")?,
         (0, Some(lines)) => {
             writeln!(out, "no violations in {} lines; not checked: {lines}", operations.len())?
@@ -98,6 +97,21 @@ pub fn check_file(path: &Path, result: &mut Value, out: &mut dyn Write) -> Resul
         (count, Some(lines)) => bail!("violations found: {count}; not checked: {lines}"),
     }
     Ok(())
+}
+
+/// The partitions whose final read failed in every process that tried it.
+fn failed_final_reads(operations: &[Operation]) -> Vec<&String> {
+    let mut failed_by_partition = BTreeMap::<_, BTreeMap<_, bool>>::new();
+    for operation in operations {
+        if matches!(operation.act, Action::Poll { is_final: true, .. })
+            && operation.phase != Phase::Invoke
+        {
+            let readers = failed_by_partition.entry(&operation.partition).or_default();
+            *readers.entry(operation.process).or_default() |= operation.phase != Phase::Ok;
+        }
+    }
+    failed_by_partition.retain(|_, readers| readers.values().all(|has_failed| *has_failed));
+    failed_by_partition.into_keys().collect()
 }
 
 fn shortened(text: &str) -> String {

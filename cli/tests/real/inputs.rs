@@ -71,7 +71,10 @@ fn a_history_verdict_names_the_lines_that_were_not_checked() {
     let poll =
         |index, phase| line(index, phase, "poll", r#""from": 0, "final": true, "value": []"#);
     let failed = first.clone() + &poll(2, "invoke") + &poll(3, "fail");
-    assert_prints(check(failed), 0, "a final read of \"t-0\" failed");
+    assert_prints(check(failed.clone()), 1, "a final read of \"t-0\" failed");
+    let retry = example.expect("an example").lines().skip(3).collect::<Vec<_>>().join("\n");
+    let retry = retry.replace(r#""index":"#, r#""index":1"#);
+    assert_prints(check(failed + &retry), 0, "no violations found");
 
     let wrap = |line| format!("{{\"operation\": {line}}}\n");
     let trace: String = first.lines().chain(unknown.lines()).map(wrap).collect();
