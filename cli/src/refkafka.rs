@@ -2,6 +2,7 @@
 //! outlives them. The script documents them.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -44,6 +45,7 @@ enum Command {
     Down {
         #[arg(long)]
         dir: PathBuf,
+        /// Also remove the cluster's files, and the directory if it is then empty.
         #[arg(long)]
         wipe: bool,
     },
@@ -111,9 +113,26 @@ pub fn run(arguments: &RefkafkaArguments) -> Result<()> {
             arguments.open(dir)?.operate(*node, operation)
         }
         Command::Down { dir, wipe } => {
-            arguments.open(dir)?.kill_all();
-            if *wipe { Ok(fs::remove_dir_all(dir)?) } else { Ok(()) }
+            let launcher = arguments.open(dir)?;
+            launcher.kill_all();
+            if *wipe { remove_cluster(&launcher) } else { Ok(()) }
         }
+    }
+}
+
+/// Removes the cluster's files, and their directory unless the user has others in it.
+fn remove_cluster(launcher: &Launcher) -> Result<()> {
+    let directory = &launcher.directory;
+    launcher.remove_files()?;
+    fs::remove_file(directory.join(LAYOUT_FILE))?;
+    match fs::remove_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {
+            eprintln!("highwater: {} is kept, because it has other files", directory.display());
+            Ok(())
+        }
+        // The user has made this symbolic link.
+        Err(_) if directory.is_symlink() => Ok(()),
+        result => result.with_context(|| format!("cannot remove {}", directory.display())),
     }
 }
 

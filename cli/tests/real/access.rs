@@ -267,6 +267,52 @@ fn a_token_is_generated_for_authentication_or_an_authorizer() {
 }
 
 #[test]
+fn the_control_line_of_a_secured_cluster_is_a_command_that_works() {
+    let (_permit, user) = (permit::shared(), User::new());
+    fs::write(user.path("nodes.properties"), SASL).unwrap();
+    let options = ["--brokers=1", "--port=0", "--control=0", "--config-file=nodes.properties"];
+    let mut up = Process::spawn(user.command(&["up"]).args(options));
+    up.wait_for_output("  control: ");
+    let banner = up.stdout();
+    let line = banner.lines().find_map(|line| line.strip_prefix("  control: highwater "));
+    let described = stdout_of(&mut user.command(&Vec::from_iter(line.expect(&banner).split(' '))));
+    assert!(described.contains("running"), "{described}");
+    up.interrupt();
+}
+
+#[test]
+fn wiping_a_reference_cluster_keeps_the_files_of_its_user() {
+    let user = User::new();
+    // A JVM that does nothing is enough to create the cluster's files.
+    fs::create_dir(user.path("bin")).unwrap();
+    fs::write(user.path("bin/java"), "#!/bin/sh\n").unwrap();
+    fs::set_permissions(user.path("bin/java"), fs::Permissions::from_mode(0o755)).unwrap();
+    fs::write(user.path("kafka_2.13-4.4.0.jar"), "").unwrap();
+    let refkafka = |arguments: &[&str]| {
+        let mut command = user.command(&["refkafka", "--libs=.", "--jvm="]);
+        stdout_of(command.args(arguments).arg("--dir=cluster").env("JAVA_HOME", user.0.path()));
+    };
+    let cluster = user.path("cluster");
+
+    refkafka(&["up", "--no-start", "--set=remote.log.storage.system.enable=true"]);
+    fs::create_dir_all(cluster.join("remote-storage/segments")).unwrap();
+    refkafka(&["down", "--wipe"]);
+    assert!(!cluster.exists());
+
+    refkafka(&["up", "--no-start", "--controllers=1"]);
+    let own = ["node1/notes", "node9/log", "notes", "remote-storage/notes"];
+    for path in own.map(|name| cluster.join(name)) {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, "mine").unwrap();
+    }
+    refkafka(&["down", "--wipe"]);
+    let found = stdout_of(Command::new("find").args([".", "-type", "f"]).current_dir(&cluster));
+    let mut left = Vec::from_iter(found.lines().map(|line| line.trim_start_matches("./")));
+    left.sort_unstable();
+    assert_eq!(left, own);
+}
+
+#[test]
 fn a_token_that_cannot_be_stored_is_still_required() {
     let (_permit, user) = (permit::shared(), User::new());
     fs::write(user.path(".local"), "not a directory").unwrap();

@@ -2,6 +2,7 @@
 //! directory, so `refkafka` can continue in another process.
 
 use std::fs::{self, File};
+use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -98,7 +99,8 @@ impl Launcher {
         let (heap, directory) = (&self.layout.heap, self.directory.display());
         java.args(words).args([format!("-Xmx{heap}"), format!("-Xms{heap}")]);
         java.args(self.jvm_options.split_whitespace());
-        java.args(["-XX:-UsePerfData", &format!("-Djava.io.tmpdir={directory}")]);
+        let temporary = self.node_dir(node).join("tmp");
+        java.args(["-XX:-UsePerfData", &format!("-Djava.io.tmpdir={}", temporary.display())]);
         java.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");
         java.args(["-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dlog4j2.level=WARN"]);
         if self.kafka.release() < (4, 0) {
@@ -109,6 +111,7 @@ impl Launcher {
     }
 
     fn spawn(&self, node: NodeId, mut java: Command) -> Result<Child> {
+        fs::create_dir_all(self.node_dir(node).join("tmp"))?;
         let log =
             File::options().create(true).append(true).open(self.node_dir(node).join("log"))?;
         java.current_dir(&self.directory).process_group(self.process_group);
@@ -181,5 +184,36 @@ impl Launcher {
     /// Kills the nodes that run.
     pub fn kill_all(&self) {
         self.layout.nodes().for_each(|node| drop(self.operate(node, NodeOperation::Kill)));
+    }
+
+    /// Removes what the launcher and its stopped nodes have written to the cluster's directory. Any
+    /// other file stays.
+    ///
+    /// # Errors
+    /// A file cannot be removed.
+    pub fn remove_files(&self) -> Result<()> {
+        let remove = |path: PathBuf, operation: fn(PathBuf) -> io::Result<()>| {
+            let harmless = [ErrorKind::NotFound, ErrorKind::DirectoryNotEmpty];
+            match operation(path.clone()) {
+                Err(error) if harmless.contains(&error.kind()) => Ok(()),
+                result => result.with_context(|| format!("cannot remove {}", path.display())),
+            }
+        };
+        let tier = self.directory.join("remote-storage");
+        for node in self.layout.nodes() {
+            let directory = self.node_dir(node);
+            for name in ["data", "tmp"] {
+                remove(directory.join(name), fs::remove_dir_all)?;
+            }
+            for name in ["server.properties", "log", "pid"] {
+                remove(directory.join(name), fs::remove_file)?;
+            }
+            remove(directory, fs::remove_dir)?;
+            let properties = self.layout.properties(node, &self.directory);
+            if properties.get("rsm.config.dir").is_some_and(|path| tier.as_os_str() == &**path) {
+                remove(tier.clone(), fs::remove_dir_all)?;
+            }
+        }
+        remove(self.directory.join("log4j.properties"), fs::remove_file)
     }
 }
