@@ -5,7 +5,9 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use broker::config::{BrokerConfig, Support, is_sensitive, merge, read_properties};
+use broker::config::{
+    BrokerConfig, Support, erases_critical_value, is_conflict, is_sensitive, merge, read_properties,
+};
 use clap::Args;
 
 /// Config keys and values.
@@ -33,7 +35,7 @@ pub struct ClusterSettings {
 impl SettingsArguments {
     /// Reads each file once, because it may be a pipe.
     pub fn read(&self) -> Result<ClusterSettings> {
-        let (mut values, mut files) = (Settings::new(), BTreeMap::new());
+        let (mut values, mut files) = (Settings::new(), BTreeMap::<String, PathBuf>::new());
         for path in &self.config_files {
             let file = read_properties(path).context("--config-file")?;
             // A failed export of secrets must not start a cluster without authentication.
@@ -42,6 +44,15 @@ impl SettingsArguments {
                 "--config-file {}: the file has no keys; add them, or omit the option",
                 path.display()
             );
+            for (key, value) in &file {
+                ensure!(
+                    !erases_critical_value(key, value, &values),
+                    "--config-file {}: {key} is empty, but {} has a value for it; remove the key \
+                     from one of the files",
+                    path.display(),
+                    files[key].display()
+                );
+            }
             files.extend(file.keys().map(|key| (key.clone(), path.clone())));
             values = merge([&values, &file]);
         }
@@ -63,20 +74,28 @@ impl ClusterSettings {
     }
 }
 
-/// Parses `KEY=VALUE` arguments. Errors never quote a value, which may be a secret.
+/// Parses `KEY=VALUE` arguments. The last value of a key wins, unless it is a security or durability
+/// setting. Errors never quote a value, which may be a secret.
 pub fn parse_sets(sets: &[String]) -> Result<Settings> {
-    let mut settings = Settings::new();
+    let (mut settings, mut positions) = (Settings::new(), BTreeMap::new());
     for (position, set) in (1..).zip(sets) {
-        match set.split_once('=') {
+        let (key, value) = match set.split_once('=') {
             Some((key, _)) if key.trim().is_empty() => {
                 bail!("--set number {position}: the key is empty")
             }
-            Some((key, value)) => settings.insert(key.trim().to_owned(), value.to_owned()),
+            Some((key, value)) => (key.trim(), value),
             None => match known_key(set) {
                 Some(key) => bail!("--set {key}: expected key=value"),
                 None => bail!("--set number {position}: expected key=value"),
             },
         };
+        let first = *positions.entry(key).or_insert(position);
+        if let Some(earlier) = settings.insert(key.to_owned(), value.to_owned()) {
+            ensure!(
+                !is_conflict(key, &earlier, value),
+                "--set numbers {first} and {position} give two values for {key}; remove one of them"
+            );
+        }
     }
     Ok(settings)
 }
@@ -129,6 +148,45 @@ mod tests {
         assert!(error.to_string().contains("num.partitions"), "{error}");
         let settings = parse_sets(&["a=b=c".into()]).expect("a value may contain '='");
         assert_eq!(settings["a"], "b=c");
+    }
+
+    #[test]
+    fn only_a_security_or_durability_key_cannot_be_set_to_two_values() {
+        let parse = |key: &str, values: [&str; 2]| {
+            let [first, last] = values.map(|value| format!("{key}={value}"));
+            parse_sets(&[first, "a=1".into(), last])
+        };
+        for (key, values) in [
+            ("authorizer.class.name", ["StandardAuthorizer", ""]),
+            ("ssl.key.password", ["hush", "hush-hush"]),
+            ("min.insync.replicas", ["2", "1"]),
+        ] {
+            assert_eq!(
+                parse(key, values).expect_err(key).to_string(),
+                format!("--set numbers 1 and 3 give two values for {key}; remove one of them")
+            );
+        }
+        for (key, values) in [("min.insync.replicas", ["2", "2"]), ("num.partitions", ["2", "1"])] {
+            assert_eq!(parse(key, values).expect(key)[key], values[1]);
+        }
+    }
+
+    #[test]
+    fn a_later_file_can_change_a_security_key_but_not_erase_it() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let [first, second] = ["first", "second"].map(|name| directory.path().join(name));
+        std::fs::write(&first, "authorizer.class.name=One\nbroker.rack=a\n")?;
+        let config_files = vec![first.clone(), second.clone()];
+        let arguments = SettingsArguments { config_files, sets: Vec::new() };
+        std::fs::write(&second, "authorizer.class.name=Other\nbroker.rack=\n")?;
+        assert_eq!(Vec::from_iter(arguments.read()?.values.values()), ["Other", ""]);
+
+        std::fs::write(&second, "authorizer.class.name= \n")?;
+        let error = arguments.read().err().context("the key is erased")?.to_string();
+        let (first, second) = (first.display(), second.display());
+        let expected = format!("{second}: authorizer.class.name is empty, but {first} has a value");
+        assert!(error.contains(&expected), "{error}");
+        Ok(())
     }
 
     #[test]

@@ -84,7 +84,7 @@ pub(crate) use reader::listener_prefix;
 pub use report::{ConfigErrors, ConfigWarning};
 pub use roles::Roles;
 #[cfg(feature = "host")]
-pub use sources::{Assembled, Sources, read_properties};
+pub use sources::{Assembled, Sources, erases_critical_value, is_conflict, read_properties};
 #[cfg(feature = "host")]
 pub use tls::client_tls_settings;
 #[cfg(feature = "host")]

@@ -53,12 +53,13 @@ impl Ports {
         let voters = [1, 2, 3].map(|id| format!("{id}@{}", self.address(3 * id + 2))).join(",");
         let mut command = Command::new(BINARY);
         command.args(["serve", "--supervisor", &format!("localhost:{}", self.0 + 1)]);
+        // A test can override a variable with `--set`.
+        command.env("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT");
         let fast = Preset::Fast.settings().iter().filter(|(key, _)| key.starts_with("replica."));
         for setting in fast.map(|(key, value)| format!("{key}={value}")).chain([
             format!("node.id={id}"),
             "process.roles=broker,controller".to_owned(),
             format!("listeners=A://{clients},B://{brokers},C://{controller}"),
-            "listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT".to_owned(),
             "inter.broker.listener.name=B".to_owned(),
             "controller.listener.names=C".to_owned(),
             "broker.heartbeat.interval.ms=200".to_owned(),

@@ -80,6 +80,16 @@ fn is_same(one: &str, other: &str) -> bool {
     one == other || is_boolean && one.eq_ignore_ascii_case(other)
 }
 
+/// Whether these are two different values for a security or durability setting.
+pub fn is_conflict(key: &str, one: &str, other: &str) -> bool {
+    is_critical(key) && !is_same(one, other)
+}
+
+/// Whether `value` is empty, and would erase a security or durability setting in `earlier`.
+pub fn erases_critical_value(key: &str, value: &str, earlier: &Settings) -> bool {
+    value.trim().is_empty() && earlier.get(key).is_some_and(|old| is_conflict(key, old, value))
+}
+
 /// Compares the variables that name one key, such as `KAFKA_X` and `KAFKA_CFG_X`. Returns a warning
 /// for each that loses, unless its key is critical.
 pub(super) fn check_variables(variables: &Settings) -> Result<Vec<String>, ConfigError> {
@@ -117,10 +127,9 @@ pub(super) fn check_empty_variables(
     variables: &Settings,
     file: &Settings,
 ) -> Result<(), ConfigError> {
-    for (name, _) in variables.iter().filter(|(_, value)| value.trim().is_empty()) {
+    for (name, value) in variables {
         if let Some(key) = key_of_variable(name)
-            && is_critical(&key)
-            && file.get(&key).is_some_and(|value| !value.trim().is_empty())
+            && erases_critical_value(&key, value, file)
         {
             return Err(ConfigError::Conflict(format!(
                 "{name} is empty, but the properties file has a value for {key}; unset the \
@@ -137,8 +146,7 @@ pub(super) fn check_lines(entries: &[Entry]) -> Result<(), String> {
     for entry in entries {
         let key = entry.key.as_str();
         if let Some(first) = earlier.insert(key, entry)
-            && !is_same(&first.value, &entry.value)
-            && is_critical(key)
+            && is_conflict(key, &first.value, &entry.value)
             && !SAMPLE_KEYS.contains(&key)
         {
             return Err(format!(

@@ -16,6 +16,7 @@ use controller::config::{ConfigCatalogue, ConfigError};
 
 use super::environment;
 use super::merge::merge;
+pub use conflicts::{erases_critical_value, is_conflict};
 use defaults::Family;
 use inputs::{Settings, is_zookeeper_mode};
 pub use inputs::{Sources, read_properties};
