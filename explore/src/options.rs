@@ -251,7 +251,7 @@ impl Options<'_> {
 
     /// The shell command that replays `file`, once the user has put the secrets back.
     pub(crate) fn replay(&self, file: &Path, secrets: &Secrets) -> String {
-        let show = |text: &str| shell_word(&secrets.mask(text));
+        let show = |text: &str| shell_word(&secrets.mask_command(text));
         let program = Vec::from_iter(self.command.iter().map(|word| show(&word.to_string_lossy())));
         self.replay_with(file, BackendKind::Real, |text, _| show(text), &program.join(" "))
     }
@@ -363,6 +363,17 @@ mod tests {
         assert_eq!(
             (options.program_name().as_str(), options.job_count().unwrap()),
             ("pay", Some(1))
+        );
+    }
+
+    #[test]
+    fn a_replay_keeps_a_name_that_contains_a_password() {
+        let secrets =
+            Secrets::of_settings(&[("ssl.key.password".into(), "postgres".into())].into());
+        let command = vec!["postgres_sink.py".into(), "postgres".into()];
+        assert_eq!(
+            Options { command, ..options() }.replay(Path::new("f.yaml"), &secrets),
+            "highwater scenario run f.yaml --real -- postgres_sink.py '[hidden]'"
         );
     }
 

@@ -163,6 +163,16 @@ impl Secrets {
         String::from_utf8_lossy(&replace(bytes, &self.find(bytes))).into_owned()
     }
 
+    /// Like [`Secrets::mask`], for a command that is to be run again. A password such as `postgres` is
+    /// masked only as a whole word or value: `[hidden]_sink.py` would not run, and would reveal it.
+    pub fn mask_command(&self, text: &str) -> String {
+        // A long secret is not a part of another word by chance.
+        let found = self.find_where(text.as_bytes(), |range| {
+            range.len() >= MIN_KEY_BYTES || is_whole_value(text, range)
+        });
+        String::from_utf8_lossy(&replace(text.as_bytes(), &found)).into_owned()
+    }
+
     /// Passes all that `source` yields to `sink`, masked. Only what may be the start of a secret waits
     /// for the next read.
     pub(crate) fn mask_stream(&self, mut source: impl Read, mut sink: impl FnMut(&[u8])) {
@@ -185,10 +195,15 @@ impl Secrets {
 
     /// The positions of the secrets in ascending order. Those that overlap are joined.
     fn find(&self, bytes: &[u8]) -> Vec<Range<usize>> {
+        self.find_where(bytes, |_| true)
+    }
+
+    fn find_where(&self, bytes: &[u8], keep: impl Fn(&Range<usize>) -> bool) -> Vec<Range<usize>> {
         let mut found = Vec::new();
         for secret in &self.0 {
             found.extend(memmem::find_iter(bytes, secret).map(|at| at..at + secret.len()));
         }
+        found.retain(keep);
         found.sort_by_key(|range| range.start);
         found.dedup_by(|next, earlier| {
             let overlaps = next.start < earlier.end;
@@ -221,6 +236,20 @@ fn leading_values(text: &str) -> Vec<&str> {
         ],
     };
     values.into_iter().flatten().collect()
+}
+
+/// Whether `range` is neither a part of a longer name or path in `text`, nor the scheme of a URL.
+fn is_whole_value(text: &str, range: &Range<usize>) -> bool {
+    let is_in_name = |c: char| c.is_alphanumeric() || "_-./".contains(c);
+    let (before, value, after) = (&text[..range.start], &text[range.clone()], &text[range.end..]);
+    let (outside, prefix) = before.split_at(before.trim_end_matches(is_in_name).len());
+    // These are `-pVALUE`, `${NAME:-VALUE}`, `user\nVALUE` and `user/VALUE@host`.
+    let is_attached = (prefix.starts_with('-') && prefix.len() <= 2 && prefix != "--")
+        || (outside.ends_with('\\') && prefix.len() == 1)
+        || (prefix.ends_with('/') && after.starts_with('@'));
+    let starts = prefix.is_empty() || is_attached || !value.starts_with(is_in_name);
+    let continues = after.starts_with(is_in_name) || after.starts_with("://");
+    starts && !(continues && value.ends_with(is_in_name))
 }
 
 fn replace(bytes: &[u8], secrets: &[Range<usize>]) -> Vec<u8> {
@@ -278,6 +307,25 @@ mod tests {
         ] {
             assert_eq!(of_variable(name, value).mask(value), masked, "{name}");
         }
+    }
+
+    #[test]
+    fn a_command_has_a_short_secret_masked_only_as_a_whole_word_or_value() {
+        let secrets = of_variable("PGPASSWORD", "postgres");
+        let names = "postgres_sink.py postgres.py ./postgres to-postgres --postgres postgres://db";
+        assert_eq!(secrets.mask_command(names), names);
+        for masked in [
+            "[hidden]",
+            "A=[hidden] app --password '[hidden]' -p[hidden]",
+            "postgres://app:[hidden]@db/postgres?password=[hidden]&a=b",
+            r"${A:-[hidden]} app\n[hidden] app/[hidden]@db",
+        ] {
+            assert_eq!(secrets.mask_command(&masked.replace(HIDDEN, "postgres")), masked);
+        }
+        let short = of_variable("URL", "db://app:pw@db");
+        assert_eq!(short.mask_command("db://app:pw@db"), "db://app[hidden]db");
+        let long = of_variable("TOKEN", "0123456789abcdef");
+        assert_eq!(long.mask_command("host/bot0123456789abcdef/send"), "host/bot[hidden]/send");
     }
 
     #[test]
