@@ -304,7 +304,7 @@ impl Volume {
         let dir =
             LogDir::open(&DynDisk::new(disk.clone()), Path::new(DIRECTORY), &identity, ANY_ID)?;
         let options = LoadOptions { config_of: &|_| config.clone(), threads: 1 };
-        let mut loaded = load_logs(&dir, options, false, rules, NOW)?;
+        let mut loaded = load_logs(&dir, options, &[], false, rules, NOW)?;
         let log = loaded.logs.pop().map_or_else(|| create_log(&dir, config, rules), Ok)?;
         Ok(Self { disk, dir, log, rules })
     }

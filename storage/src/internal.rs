@@ -29,21 +29,22 @@ pub use crate::validation::confirmed_bytes;
 /// The file without which a shortened log ends at the damage, even if the tier has later records (R07).
 pub const REMOTE_COPY_CHECKPOINT: &str = crate::checkpoint::REMOTE_COPY;
 
-/// Like [`crate::LogDir::load`], for a broker that follows `rules`. If it `has_tier`, a log without a
-/// manifest may be a tiered one that has lost its checkpoints (R07).
+/// Like [`crate::LogDir::load`], for a broker that has `log_dirs` and follows `rules`. If it `has_tier`,
+/// a log without a manifest may be a tiered one that has lost its checkpoints (R07).
 ///
 /// # Errors
 /// A storage failure in any partition makes the whole directory unusable.
 pub fn load_logs(
     dir: &crate::LogDir,
     options: crate::LoadOptions<'_>,
+    log_dirs: &[std::path::PathBuf],
     has_tier: bool,
     rules: replication::Rules,
     now: replication::time::Now,
 ) -> Result<crate::log_dir::LoadedLogs, crate::LogDirError> {
     let mut startup = crate::log::Startup::new(!rules.has(HistoricalBug::DamageNotRepaired));
     (startup.has_tier, startup.prefers_manifest) = (has_tier, true);
-    dir.load_logs(options, startup, now)
+    dir.load_logs(options, log_dirs, startup, now)
 }
 
 /// Keeps a partition's stray directory from being restored when its log is next created, if `rules`

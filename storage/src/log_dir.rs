@@ -6,12 +6,15 @@
 
 mod incarnations;
 mod load;
+pub(crate) mod ownership;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
+use parking_lot::Mutex;
 use protocol::{BrokerEpoch, NodeId, Offset, TopicId, TopicPartition, Uuid};
 use replication::time::Now;
 
@@ -23,7 +26,7 @@ use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError};
 use crate::files::{DirKind, STRAY_SUFFIX, dir_kind, retired_dir_name, topic_id_hex};
 use crate::log::{FlushTicket, Log, LogMove, OpenLog, Startup, Volume};
-use crate::own_files::find_stored_data;
+use crate::own_files::{find_stored_data, rename_to_kept};
 use crate::parallel::map_in_parallel;
 
 pub use incarnations::forget_incarnations;
@@ -96,6 +99,8 @@ pub struct LogDir<D: Disk = DynDisk> {
     clean_shutdown: Option<CleanShutdown>,
     pub(crate) checkpoints: DirCheckpoints,
     is_case_insensitive: bool,
+    /// The directories with files of a log that loading did not open.
+    unproven: Mutex<BTreeSet<TopicPartition>>,
     pub(crate) volume: Volume,
     disk_type: PhantomData<fn() -> D>,
 }
@@ -111,6 +116,7 @@ impl<D: Disk> LogDir<D> {
             clean_shutdown: self.clean_shutdown,
             checkpoints: self.checkpoints,
             is_case_insensitive: self.is_case_insensitive,
+            unproven: self.unproven,
             volume: self.volume,
             disk_type: PhantomData,
         }
@@ -155,6 +161,7 @@ impl<D: Disk> LogDir<D> {
             clean_shutdown,
             checkpoints,
             is_case_insensitive,
+            unproven: Mutex::default(),
             volume: Volume::new(lock),
             disk_type: PhantomData,
         })
@@ -228,6 +235,29 @@ impl<D: Disk> LogDir<D> {
         self.path.join(retired_dir_name(partition, &topic_id_hex(topic_id), STRAY_SUFFIX))
     }
 
+    /// Frees the name of a new log from a directory that loading did not open, unless that has the
+    /// log's topic id. Records of another topic, or of an unknown one, must not become the log's (I01).
+    fn resolve_unproven(
+        &self,
+        partition: &TopicPartition,
+        topic_id: TopicId,
+    ) -> Result<(), LogError> {
+        let mut unproven = self.unproven.lock();
+        let dir = self.path.join(partition.to_string());
+        if unproven.contains(partition)
+            && self.disk.exists(&dir).at("stat", &dir)?
+            && ownership::stored_topic_id(&self.disk, &dir)? != Some(topic_id)
+        {
+            let kept = rename_to_kept(&self.disk, &dir)?;
+            tracing::warn!(
+                %partition, kept = %kept.display(),
+                "a directory without this partition's topic id had its name; it was renamed"
+            );
+        }
+        unproven.remove(partition);
+        Ok(())
+    }
+
     /// Restores the partition's stray directory, if there is one and no live directory exists.
     fn restore_stray(&self, partition: &TopicPartition, topic_id: TopicId) -> Result<(), LogError> {
         let (stray_path, dir) =
@@ -295,6 +325,7 @@ impl<D: Disk> LogDir<D> {
     ) -> Result<Log<D>, LogDirError> {
         self.check_name(partition)?;
         self.checkpoints.remove_stale(partition)?;
+        self.resolve_unproven(partition, topic_id)?;
         self.restore_stray(partition, topic_id)?;
         let open = OpenLog {
             disk: &self.disk,

@@ -2,20 +2,25 @@
 //!
 //! Users keep files of their own in log directories, in partition directories and in the remote tier.
 //! A file is Highwater's only if its whole name is one that Highwater uses in that place. A name such
-//! as `backup-1` proves nothing about a directory, which is a partition's only if it holds such a file.
+//! as `backup-1` proves nothing about a directory, and neither does a copied segment in it: see
+//! `log_dir/ownership.rs`.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use protocol::{BrokerEpoch, TopicPartition, Uuid};
 
 use crate::checkpoint::{
-    CLEAN_SHUTDOWN, HIGH_WATERMARKS, LEADER_EPOCHS, META_PROPERTIES, PARTITION_METADATA,
-    REMOTE_COPY, REMOTE_LOG, REMOVAL_OFFSET, UNTIERED,
+    self, CLEAN_SHUTDOWN, HIGH_WATERMARKS, LEADER_EPOCHS, META_PROPERTIES, PARTITION_METADATA,
+    RECOVERY_POINTS, REMOTE_COPY, REMOTE_LOG, REMOVAL_OFFSET, UNTIERED,
 };
 use crate::disk::{DirEntry, Disk};
 use crate::error::{IoContext, Result};
 use crate::files::{self, DirKind, METADATA_DIR, dir_kind};
 use crate::log::MANIFEST;
 use crate::log::replace::COPY_DIRS;
+use crate::log_dir::ownership::{Evidence, Owner, listed_partitions, owner_by_files};
 use crate::manifest::{ACCEPT_LOSS, LOG_MANIFEST, marker_version};
 use crate::segment::remove_if_exists;
 use crate::{dir_checkpoints, log_dir, reserve};
@@ -92,20 +97,11 @@ pub(crate) fn list_own(disk: &impl Disk, dir: &Path, layout: Layout) -> Result<V
     Ok(entries)
 }
 
-/// Whether a directory that is named like a partition's has any file of a log.
-pub(crate) fn holds_log(disk: &impl Disk, dir: &Path) -> Result<bool> {
-    match disk.list(dir) {
-        // Highwater can read the directories that it creates.
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(false),
-        listed => Ok(listed.at("list", dir)?.iter().any(|entry| partition_layout(entry).is_some())),
-    }
-}
-
 /// Whether a subdirectory of `log_dir` is that of a partition, whether live or not.
 fn is_partition_dir(disk: &impl Disk, log_dir: &Path, name: &str) -> Result<bool> {
     match dir_kind(name) {
         DirKind::Partition(_) if name == METADATA_DIR => Ok(false),
-        DirKind::Partition(_) => holds_log(disk, &log_dir.join(name)),
+        DirKind::Partition(_) => Ok(owner_by_files(disk, &log_dir.join(name))? == Owner::Broker),
         DirKind::Deleted | DirKind::SetAside => Ok(true),
         DirKind::Other => Ok(false),
     }
@@ -132,15 +128,52 @@ pub fn find_stored_data(disk: &impl Disk, log_dir: &Path) -> Result<Option<Strin
     Ok(None)
 }
 
-/// Removes a stopped broker's logs, checkpoints and identity from a log directory.
+/// Removes a stopped broker's logs, checkpoints and identity from its log directories.
 ///
 /// # Errors
-/// Returns an error on storage failure.
-pub fn wipe_log_dir(disk: &impl Disk, log_dir: &Path) -> Result<()> {
-    for entry in disk.list(log_dir).at("list", log_dir)? {
+/// Returns an error on storage failure. Removes nothing if it cannot tell a replica from its copy.
+pub fn wipe_log_dirs(disk: &impl Disk, log_dirs: &[PathBuf]) -> Result<()> {
+    // The evidence that a directory is a copy may be in another log directory.
+    let mut found = Vec::new();
+    for log_dir in log_dirs {
+        let entries = disk.list(log_dir).at("list", log_dir)?;
+        let is_clean = entries.iter().any(|entry| entry.name == CLEAN_SHUTDOWN);
+        let listed = listed_partitions(disk, log_dir)?;
+        let owners = Evidence { log_dir, listed, is_clean, log_dirs }.owners(disk, &entries)?;
+        if let Some((name, _)) = owners.iter().find(|(_, owner)| **owner == Owner::Ambiguous) {
+            let reason = "a directory of another topic has the same topic id, and no checkpoint shows \
+                          which is the copy; add .bak to the name of the copy";
+            return Err(io::Error::other(reason)).at("wipe", &log_dir.join(name.to_string()));
+        }
+        found.push((log_dir, entries, owners));
+    }
+    found
+        .into_iter()
+        .try_for_each(|(dir, entries, owners)| wipe_log_dir(disk, dir, entries, &owners))
+}
+
+/// A user's copy of a partition would look like a node's data once its original is gone. If there is one,
+/// the directory therefore stays formatted, as if after a clean shutdown with no logs. It has no directory
+/// id, so that it gets a new one, and no broker epoch, so that the broker counts as having lost its data.
+fn wipe_log_dir(
+    disk: &impl Disk,
+    log_dir: &Path,
+    entries: Vec<DirEntry>,
+    owners: &BTreeMap<TopicPartition, Owner>,
+) -> Result<()> {
+    let mut has_copy = false;
+    for (name, _) in owners.iter().filter(|(_, owner)| **owner == Owner::Unproven) {
+        has_copy |= is_partition_dir(disk, log_dir, &name.to_string())?;
+    }
+    let meta = if has_copy { checkpoint::read_meta_properties(disk, log_dir)? } else { None };
+    for entry in entries {
         let (name, path) = (final_name(&entry.name), log_dir.join(&entry.name));
         if entry.is_dir {
-            if is_partition_dir(disk, log_dir, &entry.name)? {
+            let is_own = match dir_kind(&entry.name) {
+                DirKind::Partition(partition) => owners.get(&partition) == Some(&Owner::Broker),
+                kind => kind != DirKind::Other,
+            };
+            if is_own {
                 remove_partition_dir(disk, &path)?;
             }
         } else if dir_checkpoints::NAMES.contains(&name)
@@ -149,6 +182,12 @@ pub fn wipe_log_dir(disk: &impl Disk, log_dir: &Path) -> Result<()> {
         {
             remove_if_exists(disk, &path)?;
         }
+    }
+    if let Some(mut meta) = meta {
+        meta.directory_id = Uuid::ZERO;
+        checkpoint::write_offsets(disk, log_dir, RECOVERY_POINTS, &BTreeMap::new())?;
+        checkpoint::write_clean_shutdown(disk, log_dir, BrokerEpoch::NONE)?;
+        checkpoint::write_meta_properties(disk, log_dir, &meta)?;
     }
     Ok(())
 }
@@ -171,6 +210,16 @@ pub fn remove_own_dir(disk: &impl Disk, dir: &Path, layout: Layout) -> Result<()
     if remove_own(disk, dir, layout)? {
         return Ok(());
     }
+    let kept = rename_to_kept(disk, dir)?;
+    tracing::warn!(
+        dir = %dir.display(), kept = %kept.display(),
+        "a deleted directory held files that Highwater did not write; they were kept"
+    );
+    Ok(())
+}
+
+/// Durably renames a directory to a free name that ends in `.kept`, and returns its new path.
+pub(crate) fn rename_to_kept(disk: &impl Disk, dir: &Path) -> Result<PathBuf> {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let (mut kept, mut attempt) = (dir.with_file_name(format!("{name:.MAX_KEPT_CHARS$}.kept")), 1);
     while disk.exists(&kept).at("stat", &kept)? {
@@ -178,11 +227,8 @@ pub fn remove_own_dir(disk: &impl Disk, dir: &Path, layout: Layout) -> Result<()
         kept.set_file_name(format!("{name:.MAX_KEPT_CHARS$}.{attempt}.kept"));
     }
     disk.rename(dir, &kept).at("rename", dir)?;
-    tracing::warn!(
-        dir = %dir.display(), kept = %kept.display(),
-        "a deleted directory held files that Highwater did not write; they were kept"
-    );
-    sync_parent(disk, dir)
+    sync_parent(disk, dir)?;
+    Ok(kept)
 }
 
 /// Returns whether the directory is gone.

@@ -1,5 +1,6 @@
 //! No node and no fault deletes or replaces a file that Highwater did not write.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -109,23 +110,33 @@ fn files_survive_the_loss_of_later_records() -> Result<()> {
 }
 
 #[test]
-fn a_copy_of_a_partition_under_another_name_is_set_aside_with_its_records() -> Result<()> {
+fn a_copy_of_a_partition_under_another_name_is_unchanged_by_starts_and_a_wipe() -> Result<()> {
     let _permit = permit::shared();
-    let mut cluster = cluster().brokers(1).start()?;
-    cluster.perform(&Action::create_topic("orders", &[&[1]], &[]))?;
-    cluster.perform(&Action::produce("orders", &["a"]))?;
+    let (mut cluster, dir) = cluster_with_files()?;
     cluster.perform(&Action::stop(1))?;
-    let dir = cluster.data_dir(1);
-    fs::create_dir(dir.join("backup-0"))?;
+    let copy = dir.join("backup-0");
+    fs::create_dir(&copy)?;
     for file in fs::read_dir(dir.join("orders-0"))?.flatten() {
-        fs::copy(file.path(), dir.join("backup-0").join(file.file_name()))?;
+        fs::copy(file.path(), copy.join(file.file_name()))?;
     }
-    let segment = fs::read(dir.join("backup-0/00000000000000000000.log"))?;
-    cluster.perform(&Action::start(1))?;
-    wait_for("the copy to be set aside", || !dir.join("backup-0").exists());
-    let mut paths = fs::read_dir(&dir)?.flatten().map(|entry| entry.path());
-    let stray = paths.find(|path| path.to_string_lossy().ends_with("-stray")).unwrap();
-    assert_eq!(fs::read(stray.join("00000000000000000000.log"))?, segment);
+    let contents = || -> Result<BTreeMap<PathBuf, Vec<u8>>> {
+        fs::read_dir(&copy)?
+            .flatten()
+            .map(|file| Ok((file.path(), fs::read(file.path())?)))
+            .collect()
+    };
+    let before = contents()?;
+    for is_wiped in [false, true, false] {
+        if is_wiped {
+            cluster.perform(&Action::wipe(1))?;
+            assert!(!dir.join("orders-0").exists());
+        }
+        cluster.perform(&Action::start(1))?;
+        cluster.wait(Condition::on("orders", 0).isr(&[1, 2, 3]))?;
+        equal_logs(&mut cluster, "orders");
+        cluster.perform(&Action::stop(1))?;
+        assert_eq!(contents()?, before);
+    }
     Ok(())
 }
 

@@ -1,10 +1,12 @@
 //! Opens all logs of a log directory at startup.
 
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use protocol::{Offset, TopicPartition};
 use replication::time::Now;
 
+use super::ownership::{Evidence, Owner};
 use super::{LogDir, LogDirError};
 use crate::checkpoint::{self, PartitionOffsets};
 use crate::config::LogConfig;
@@ -14,7 +16,7 @@ use crate::error::{IoContext, LogError};
 use crate::files::{DirKind, METADATA_DIR, dir_kind};
 use crate::log::replace::commit_copy;
 use crate::log::{Log, OpenLog, Startup};
-use crate::own_files::{holds_log, remove_partition_dir};
+use crate::own_files::remove_partition_dir;
 use crate::parallel::map_in_parallel;
 
 /// Loading verifies this much, in equal shares for the logs. The scrub finds damage to the others later.
@@ -48,12 +50,13 @@ impl<D: Disk> LogDir<D> {
     /// # Errors
     /// A storage failure in any partition makes the whole directory unusable.
     pub fn load(&self, options: LoadOptions<'_>, now: Now) -> Result<LoadedLogs<D>, LogDirError> {
-        self.load_logs(options, Startup::new(true), now)
+        self.load_logs(options, &[], Startup::new(true), now)
     }
 
     pub(crate) fn load_logs(
         &self,
         options: LoadOptions<'_>,
+        log_dirs: &[PathBuf],
         mut startup: Startup,
         now: Now,
     ) -> Result<LoadedLogs<D>, LogDirError> {
@@ -76,7 +79,18 @@ impl<D: Disk> LogDir<D> {
             left_alone: Vec::new(),
         };
         let mut work = Vec::new();
-        for entry in self.disk.list(&self.path).at("list", &self.path)? {
+        let entries = self.disk.list(&self.path).at("list", &self.path)?;
+        let evidence = Evidence {
+            log_dir: &self.path,
+            listed: points.keys().chain(loaded.high_watermarks.keys()).cloned().collect(),
+            is_clean: self.clean_shutdown.is_some(),
+            log_dirs,
+        };
+        let owners = evidence.owners(&self.disk, &entries)?;
+        let unproven =
+            owners.iter().filter(|(_, owner)| matches!(owner, Owner::Unproven | Owner::Ambiguous));
+        *self.unproven.lock() = unproven.map(|(name, _)| name.clone()).collect();
+        for entry in entries {
             if !entry.is_dir {
                 continue;
             }
@@ -85,12 +99,7 @@ impl<D: Disk> LogDir<D> {
                 continue;
             }
             match dir_kind(&entry.name) {
-                // A checkpoint shows a partition that has lost every file.
-                DirKind::Partition(partition)
-                    if points.contains_key(&partition)
-                        || loaded.high_watermarks.contains_key(&partition)
-                        || holds_log(&self.disk, &self.path.join(&entry.name))? =>
-                {
+                DirKind::Partition(partition) if owners[&partition] == Owner::Broker => {
                     if self.clean_shutdown.is_none()
                         && let Some(high_watermark) = commit_copy(self, &partition)?
                     {

@@ -60,8 +60,8 @@ fn r07_a_broker_with_a_tier_rebuilds_the_indexes_of_an_unmarked_log_and_truncate
     disk.open(&index, OpenMode::Truncate).expect("emptied");
     disk.flip_bit(&segment, bytes.len() - 1, 0).expect("flipped");
 
-    let loaded =
-        load_logs(&open(), options(&|_| small()), true, Default::default(), now(2)).expect("loads");
+    let loaded = load_logs(&open(), options(&|_| small()), &[], true, Default::default(), now(2))
+        .expect("loads");
     assert_eq!(loaded.logs[0].log_end_offset(), end);
     assert_eq!(disk.files(Path::new("/data"), ".txnindex"), [(index, entries)]);
 }
@@ -290,7 +290,8 @@ fn d01_a_stray_that_is_restored_under_kafkas_rules_loses_its_manifest() {
     let markers = || disk.files(Path::new("/data"), "log-manifest-0.tmp").len();
     assert_eq!(markers(), 1);
     let rules = replication::Rules::KAFKA;
-    storage::internal::load_logs(&dir, options(&|_| small()), false, rules, now(2)).expect("loads");
+    storage::internal::load_logs(&dir, options(&|_| small()), &[], false, rules, now(2))
+        .expect("loads");
     dir.create_log(&partition, ID, small(), now(3)).expect("restored");
     assert_eq!(markers(), 0);
 }

@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use protocol::{NodeId, Offset, TopicPartition, Uuid};
-use storage::internal::{Tier, create_copy, replace_with_copy};
+use protocol::{BrokerEpoch, NodeId, Offset, TopicPartition, Uuid};
+use storage::internal::{Tier, create_copy, load_logs, replace_with_copy};
 use storage::memory::SimDisk;
 use storage::moves::recover_moves;
-use storage::own_files::wipe_log_dir;
+use storage::own_files::wipe_log_dirs;
 use storage::{Disk, DiskFile, DynDisk, Identity, LoadOptions, LoadedLogs, LogDir, OpenMode};
 
 use crate::common::{DIR, append_records, now, partition, read_all, small};
@@ -95,8 +95,152 @@ fn directories_in_a_log_directory_are_never_touched() {
     let (dir, loaded) = start(&disk);
     assert_eq!(Vec::from_iter(loaded.logs.iter().map(|log| log.topic_partition())), [&partition()]);
     drop((dir, loaded));
-    wipe_log_dir(&disk, root).unwrap();
+    wipe_log_dirs(&disk, &["/data".into()]).unwrap();
     assert_eq!((disk.list(root).unwrap(), files_in(&disk, root)), before);
+}
+
+const SEGMENT: &str = "00000000000000000000.log";
+
+/// The names and bytes of the files in a directory of `/data`.
+fn contents(disk: &SimDisk, name: &str) -> Vec<(String, Vec<u8>)> {
+    let dir = Path::new("/data").join(name);
+    let read = |name: &str| disk.open(&dir.join(name), OpenMode::Read).unwrap().read_all().unwrap();
+    disk.list(&dir).unwrap().iter().map(|entry| (entry.name.clone(), read(&entry.name))).collect()
+}
+
+/// Copies the selected files of `t-0`, and damages the copy of the segment.
+fn copy_damaged(disk: &SimDisk, to: &str, is_selected: fn(&str) -> bool) {
+    let dir = Path::new("/data").join(to);
+    disk.create_dir_all(&dir).unwrap();
+    for (name, mut bytes) in contents(disk, "t-0").into_iter().filter(|(name, _)| is_selected(name))
+    {
+        if name == SEGMENT {
+            bytes[70] ^= 1;
+        }
+        disk.open(&dir.join(name), OpenMode::Create).unwrap().write_at(&[&bytes], 0).unwrap();
+    }
+}
+
+/// A disk whose broker was killed with three records in `t-0`.
+fn disk_with_log(is_checkpointed: bool) -> SimDisk {
+    let disk = SimDisk::new();
+    let (dir, _) = start(&disk);
+    let mut log = dir.create_log(&partition(), ID, small(), now(1)).unwrap();
+    append_records(&mut log, 3, 5, 1);
+    log.flush().unwrap();
+    if is_checkpointed {
+        dir.write_recovery_points(&[(partition(), Offset(3))].into()).unwrap();
+    }
+    disk
+}
+
+#[test]
+fn directories_with_files_of_a_log_are_unchanged_by_starts_and_wipes() {
+    let (disk, root) = (disk_with_log(true), Path::new("/data"));
+    copy_damaged(&disk, "evidence-1", |name| name == SEGMENT);
+    copy_damaged(&disk, "backup-1", |_| true);
+    for name in ["a.jpg", "00000000000000000001.log", "00000000000000000007.index"] {
+        put(&disk, &root.join("photos-2024").join(name));
+    }
+    let users = || ["evidence-1", "backup-1", "photos-2024"].map(|name| contents(&disk, name));
+    let before = users();
+
+    assert_eq!(start(&disk).1.logs.len(), 1);
+    assert_eq!(users(), before);
+    for _ in 0..2 {
+        wipe_log_dirs(&disk, &["/data".into()]).unwrap();
+        assert!(!disk.exists(&root.join("t-0")).unwrap());
+    }
+    assert!(start(&disk).1.logs.is_empty());
+    assert_eq!(users(), before);
+}
+
+#[test]
+fn a_copy_outlives_the_deletion_of_its_topic() {
+    let disk = disk_with_log(true);
+    copy_damaged(&disk, "backup-1", |_| true);
+    let before = contents(&disk, "backup-1");
+    let (dir, mut loaded) = start(&disk);
+    loaded.logs.pop().unwrap().rename_to_deleted().unwrap();
+    let stop = |dir: LogDir| dir.shut_down([].into_iter(), &[].into(), BrokerEpoch(5)).unwrap();
+    stop(dir);
+    stop(start(&disk).0);
+    wipe_log_dirs(&disk, &["/data".into()]).unwrap();
+    assert_eq!(contents(&disk, "backup-1"), before);
+}
+
+#[test]
+fn another_log_directory_shows_which_directory_is_a_copy_and_which_was_moved() {
+    let disk = disk_with_log(true);
+    let (shared, paths) = (DynDisk::new(disk.clone()), ["/data".into(), PathBuf::from("/other")]);
+    let identity = Identity { cluster_id: "a-cluster".into(), node_id: NodeId(3) };
+    let load = || {
+        let dir = LogDir::open(&shared, &paths[1], &identity, Uuid([9; 16])).unwrap();
+        let options = LoadOptions { config_of: &|_| small(), threads: 1 };
+        let loaded = load_logs(&dir, options, &paths, false, Default::default(), now(1)).unwrap();
+        (dir, loaded)
+    };
+    drop(load());
+    copy_damaged(&disk, "/other/backup-1", |_| true);
+    let before = contents(&disk, "/other/backup-1");
+    let (dir, loaded) = load();
+    assert!(loaded.logs.is_empty());
+    dir.shut_down([].into_iter(), &[].into(), BrokerEpoch(5)).unwrap();
+    drop(dir);
+    storage::checkpoint::write_offsets(
+        &disk,
+        &paths[1],
+        storage::checkpoint::RECOVERY_POINTS,
+        &[].into(),
+    )
+    .unwrap();
+
+    disk.rename(Path::new("/data/t-0"), Path::new("/other/t-0")).unwrap();
+    let ends = Vec::from_iter(load().1.logs.iter().map(|log| log.log_end_offset()));
+    assert_eq!(ends, [Offset(3)]);
+    disk.rename(Path::new("/other/t-0"), Path::new("/data/t-0")).unwrap();
+    wipe_log_dirs(&disk, &paths).unwrap();
+    assert_eq!(contents(&disk, "/other/backup-1"), before);
+    assert_eq!(disk.list(&paths[0]).unwrap(), []);
+}
+
+#[test]
+fn the_metadata_decides_between_a_replica_and_its_copy_if_no_checkpoint_lists_either() {
+    let disk = disk_with_log(false);
+    copy_damaged(&disk, "backup-1", |_| true);
+    let before = contents(&disk, "backup-1");
+    let error = wipe_log_dirs(&disk, &["/data".into()]).unwrap_err().to_string();
+    assert!(error.contains("backup-1") && error.contains("same topic id"), "{error}");
+    let log = start(&disk).0.create_log(&partition(), ID, small(), now(2)).unwrap();
+    assert_eq!((log.log_end_offset(), contents(&disk, "backup-1")), (Offset(3), before));
+}
+
+#[test]
+fn a_replica_that_no_checkpoint_lists_yet_is_recovered_and_wiped() {
+    let disk = disk_with_log(false);
+    let other = TopicPartition::new("u", 0);
+    start(&disk).0.create_log(&other, Uuid([8; 16]), small(), now(1)).unwrap();
+    let ends = Vec::from_iter(start(&disk).1.logs.iter().map(|log| log.log_end_offset()));
+    assert_eq!(ends, [Offset(3), Offset(0)]);
+    wipe_log_dirs(&disk, &["/data".into()]).unwrap();
+    assert_eq!(disk.list(Path::new("/data")).unwrap(), []);
+}
+
+#[test]
+fn a_new_partition_takes_the_name_of_a_users_directory_and_none_of_its_files() {
+    let disk = disk_with_log(true);
+    copy_damaged(&disk, "evidence-1", |name| name == SEGMENT);
+    copy_damaged(&disk, "backup-1", |_| true);
+    let (dir, _) = start(&disk);
+    for topic in ["evidence", "backup"] {
+        let name = TopicPartition::new(topic, 1);
+        let before = contents(&disk, &name.to_string());
+        let log = dir.create_log(&name, Uuid([8; 16]), small(), now(2)).unwrap();
+        assert_eq!(
+            (log.log_end_offset(), contents(&disk, &format!("{name}.kept"))),
+            (Offset(0), before)
+        );
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Power loss, and failed, wiped, slow and full disks, on real nodes. [`storage::faults`] has the
 //! mechanism of those that act on single operations.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use broker::config::{BrokerConfig, merge};
 use broker::host::{FAULT_DIR_KEY, INITIAL_VOTERS_FILE};
 use controller::quorum::is_metadata_file;
 use storage::faults::FaultDir;
-use storage::own_files::{Own, find_stored_data, remove_own_dir, wipe_log_dir};
+use storage::own_files::{Own, find_stored_data, remove_own_dir, wipe_log_dirs};
 use storage::{METADATA_DIR, RealDisk, TemporaryDisk, checkpoint};
 use testkit_model::snapshot::Node;
 
@@ -146,9 +147,7 @@ impl Supervisor {
         }
         self.kill_if_running(node)?;
         self.repair_disk(node)?;
-        for dir in &dirs {
-            delete_own_files(dir).with_context(|| format!("cannot wipe {}", dir.display()))?;
-        }
+        delete_own_files(&dirs).with_context(|| format!("cannot wipe node {node}"))?;
         Ok(faults.map_or(Ok(()), |faults| faults.mark_all_synced())?)
     }
 
@@ -197,21 +196,23 @@ fn check_owner(dir: &Path, node: NodeId, node_dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Keeps `dir` itself, which may be a mount point or a link, and the files of users.
-fn delete_own_files(dir: &Path) -> Result<()> {
-    if !dir.exists() {
-        return Ok(());
-    }
+/// Keeps the directories themselves, which may be mount points or links, and the files of users.
+fn delete_own_files(dirs: &[PathBuf]) -> Result<()> {
+    let dirs = BTreeSet::from_iter(dirs.iter().filter(|dir| dir.exists()).cloned());
+    let dirs = Vec::from_iter(dirs);
     // A wipe need not survive a crash of the machine, and a sync for each partition is slow.
     let disk = TemporaryDisk::default();
-    remove_own_dir(&disk, &dir.join(METADATA_DIR), |entry| {
-        (!entry.is_dir && is_metadata_file(&entry.name)).then_some(Own::File)
-    })?;
-    let voters = dir.join(INITIAL_VOTERS_FILE);
-    if voters.is_file() {
-        fs::remove_file(voters)?;
+    wipe_log_dirs(&disk, &dirs)?;
+    for dir in dirs {
+        remove_own_dir(&disk, &dir.join(METADATA_DIR), |entry| {
+            (!entry.is_dir && is_metadata_file(&entry.name)).then_some(Own::File)
+        })?;
+        let voters = dir.join(INITIAL_VOTERS_FILE);
+        if voters.is_file() {
+            fs::remove_file(voters)?;
+        }
     }
-    Ok(wipe_log_dir(&disk, dir)?)
+    Ok(())
 }
 
 #[cfg(test)]
@@ -240,10 +241,11 @@ mod tests {
         fs::write(other.path().join(segment), "keep").unwrap();
         fs::create_dir(data.path().join("t-0")).unwrap();
         fs::write(data.path().join("t-0").join(segment), "").unwrap();
+        fs::write(data.path().join("t-0").join(checkpoint::PARTITION_METADATA), "").unwrap();
         for link in ["link", "link-1", "t-0/copy-partial"] {
             std::os::unix::fs::symlink(other.path(), data.path().join(link)).unwrap();
         }
-        delete_own_files(data.path()).unwrap();
+        delete_own_files(&[data.path().to_owned()]).unwrap();
         assert!(!data.path().join("t-0").exists());
         for link in ["link", "link-1", "t-0.kept/copy-partial"] {
             assert_eq!(fs::read_to_string(data.path().join(link).join(segment)).unwrap(), "keep");

@@ -88,6 +88,8 @@ impl LogManager {
         let replica = self.new_replica(log, id, &settings, None);
         let counts = self.counts.topic(&id.topic_partition.topic);
         let partition = Arc::new(Partition::new(id.clone(), dir, replica, settings, counts));
+        // The log may have been on the disk already.
+        self.note_damage(&partition);
         self.insert(partition.clone());
         sizes.on_created(dir);
         Ok(partition)

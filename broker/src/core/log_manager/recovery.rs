@@ -114,10 +114,13 @@ impl LogManager {
             resolved.lock().entry(name.topic.clone()).or_insert_with(resolve).clone()
         };
         let mut failures = Vec::new();
+        let paths = Vec::from_iter(open.dirs.iter().map(|dir| dir.path.clone()));
         for (at, DirToLoad { path, opened }) in open.dirs.into_iter().enumerate() {
             let id = opened.as_ref().map_or(Uuid::ZERO, LogDir::directory_id);
             let loaded = match &opened {
-                Ok(dir) => manager.load_dir(dir, settings_of, open.recovery_threads, now)?,
+                Ok(dir) => {
+                    manager.load_dir(dir, &paths, settings_of, open.recovery_threads, now)?
+                }
                 Err(error) => Err(error.to_string()),
             };
             let offline = loaded.is_err();
@@ -198,6 +201,7 @@ impl LogManager {
     fn load_dir(
         &self,
         dir: &LogDir,
+        log_dirs: &[PathBuf],
         settings_of: SettingsOf<'_>,
         threads: usize,
         now: Now,
@@ -207,6 +211,7 @@ impl LogManager {
         match load_logs(
             dir,
             LoadOptions { config_of: &config_of, threads },
+            log_dirs,
             has_tier,
             self.rules(),
             now,
