@@ -127,11 +127,14 @@ pub fn run(arguments: &UpArguments) -> Result<()> {
         "broker::core::dynamic_config",
         "broker::core::log_reporter",
         "controller::rpc::admission",
+        "controller::state::recovery",
         "storage::log::copied",
         "storage::log::damage",
         "storage::log::migration",
         "storage::log::open",
         "storage::log::recovery",
+        "storage::log_dir::load",
+        "storage::own_files",
     ];
     logging::start(&format!("error,{}", warning.map(|logger| format!("{logger}=warn")).join(",")));
     let mut spec = arguments.spec()?;
@@ -352,9 +355,8 @@ impl Observer for Console<'_> {
             }
             text += &format!("  data in {}, Ctrl-C stops the cluster\n", ready.data_dir.display());
             if let Some(address) = ready.control {
-                text += &format!(
-                    "  control: http://{address}/cluster, highwater describe --control {address}\n"
-                );
+                // Unlike a URL, this command also works if the API requires a token.
+                text += &format!("  control: highwater describe --control {address}\n");
             }
         }
         Ok(Stdout.write_all(text.as_bytes())?)

@@ -5,6 +5,7 @@
 //! shutdown marker is durably removed before any log changes.
 
 mod incarnations;
+mod leader_high_watermarks;
 mod load;
 pub(crate) mod ownership;
 
@@ -30,6 +31,9 @@ use crate::own_files::{find_stored_data, rename_to_kept};
 use crate::parallel::map_in_parallel;
 
 pub use incarnations::forget_incarnations;
+pub(crate) use incarnations::note_lost_writes;
+pub(crate) use leader_high_watermarks::LEADER_HIGH_WATERMARKS;
+pub use leader_high_watermarks::{HighWatermarkEntry, LeaderHighWatermarks};
 pub use load::{LoadOptions, LoadedLogs};
 
 pub(crate) const LOCK: &str = ".lock";

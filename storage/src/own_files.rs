@@ -20,6 +20,7 @@ use crate::error::{IoContext, Result};
 use crate::files::{self, DirKind, METADATA_DIR, dir_kind};
 use crate::log::MANIFEST;
 use crate::log::replace::COPY_DIRS;
+use crate::log_dir::LEADER_HIGH_WATERMARKS;
 use crate::log_dir::ownership::{Evidence, Owner, listed_partitions, owner_by_files};
 use crate::manifest::{ACCEPT_LOSS, LOG_MANIFEST, marker_version};
 use crate::segment::remove_if_exists;
@@ -177,7 +178,7 @@ fn wipe_log_dir(
                 remove_partition_dir(disk, &path)?;
             }
         } else if dir_checkpoints::NAMES.contains(&name)
-            || [CLEAN_SHUTDOWN, META_PROPERTIES].contains(&name)
+            || [CLEAN_SHUTDOWN, LEADER_HIGH_WATERMARKS, META_PROPERTIES].contains(&name)
             || [log_dir::LOCK, reserve::RESERVE].contains(&entry.name.as_str())
         {
             remove_if_exists(disk, &path)?;

@@ -13,6 +13,7 @@ use crate::error::{IoContext, LogError, Result};
 use crate::file_cache::CachedFile;
 use crate::file_sync::Unsynced;
 use crate::files;
+use crate::log_dir::note_lost_writes;
 use crate::offset_index::OffsetIndex;
 use crate::recent::BatchLocation;
 use crate::scan::{BatchScan, HeaderScan, Step};
@@ -33,6 +34,21 @@ pub(crate) struct Opened {
 /// Called for each recovered batch. Returns the transaction that the batch aborts, if any.
 pub(crate) type OnBatch<'a> =
     &'a mut dyn FnMut(&BatchView<'_>) -> Result<Option<AbortedTransaction>>;
+
+/// Whether the bytes from `position` on are what a kill leaves of an append: the start of one batch, up to
+/// the end of a page. Any other invalid bytes show damage or a power loss (C09).
+fn is_interrupted_write(log: &impl DiskFile, position: u64) -> io::Result<bool> {
+    const PAGE_BYTES: u64 = 4096;
+    let (size_bytes, mut prefix) = (log.len()?, [0; 12]);
+    if !size_bytes.is_multiple_of(PAGE_BYTES) {
+        return Ok(false);
+    }
+    // A batch starts with its base offset, and the length of the rest.
+    let read = log.read_at(&mut prefix, position)?;
+    let [.., a, b, c, d] = prefix;
+    let batch_end = position + prefix.len() as u64 + u64::from(u32::from_be_bytes([a, b, c, d]));
+    Ok(read < prefix.len() || batch_end > size_bytes)
+}
 
 impl Segment {
     /// Opens the files of a segment. `next_offset` stays at the base until it is scanned or set.
@@ -238,6 +254,9 @@ impl Segment {
     pub(crate) fn set_end(&self, end: u64) -> Result<()> {
         let path = self.path(files::LOG);
         let log = self.log_file()?;
+        if !is_interrupted_write(&*log, end).at("read", &path)? {
+            note_lost_writes(&self.disk, &self.dir)?;
+        }
         log.set_len(end).at("truncate", &path)?;
         log.sync_data().at("sync", &path)
     }

@@ -116,8 +116,7 @@ fn election_wait(partition: &Partition) -> Option<String> {
     let nodes = |ids: &[NodeId], conjunction: &str| {
         Vec::from_iter(ids.iter().map(|id| format!("node {id}"))).join(conjunction)
     };
-    let complete =
-        format!("{}, which has every committed record", nodes(&partition.awaits_any_of, " or "));
+    let complete = format!("{} to lead", nodes(&partition.awaits_any_of, " or "));
     let compared = format!("{}, to compare the logs", nodes(&partition.awaits_all_of, " and "));
     let awaited = match (&partition.awaits_any_of[..], &partition.awaits_all_of[..]) {
         ([], []) => return None,

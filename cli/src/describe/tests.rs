@@ -74,13 +74,9 @@ FAULTS
 #[test]
 fn a_leaderless_partition_names_the_nodes_that_it_waits_for() {
     for (any_of, all_of, expected) in [
-        (json!([1, 3]), json!([]), "node 1 or node 3, which has every committed record\n"),
+        (json!([1, 3]), json!([]), "node 1 or node 3 to lead\n"),
         (json!([]), json!([2, 3]), "node 2 and node 3, to compare the logs\n"),
-        (
-            json!([1]),
-            json!([3]),
-            "node 1, which has every committed record, or for node 3, to compare",
-        ),
+        (json!([1]), json!([3]), "node 1 to lead, or for node 3, to compare"),
     ] {
         let mut cluster = split_brain(0);
         let partition = &mut cluster["topics"][0]["partitions"][0];

@@ -38,6 +38,33 @@ fn up_acknowledges_no_write_that_only_the_leader_has() {
 }
 
 #[test]
+fn a_killed_last_leader_serves_its_records_alone_and_one_that_lost_power_names_the_awaited_broker()
+{
+    let _permit = permit::shared();
+    let mut up = up_with(&load::fast_options());
+    for action in [
+        json!({"create-topic": {"topic": "orders", "replicas": [[1, 2, 3]]}}),
+        json!({"produce": {"topic": "orders", "values": ["a", "b"]}}),
+        json!({"stop": 2}),
+        json!({"kill": 3}),
+        json!({"wait": {"topic": "orders", "isr": [1]}}),
+        json!({"kill": 1}),
+        json!({"wait": {"topic": "orders", "leader": "none"}}),
+        json!({"start": 1}),
+        json!({"wait": {"topic": "orders", "node": 1, "high_watermark": 2, "own_isr": [1]}}),
+        json!({"consume": {"topic": "orders", "values": ["a", "b"]}}),
+        json!({"power-loss": 1}),
+        json!({"start": 1}),
+    ] {
+        let (status, body) =
+            http(&up.control, "POST", "/actions", JSON, action.to_string().as_bytes());
+        assert_eq!(status, 200, "{action}: {body}");
+    }
+    up.process.wait_for_output("brokers={3}");
+    up.process.interrupt();
+}
+
+#[test]
 fn stored_data_gets_the_default_when_it_grows_and_keeps_what_the_user_chose() {
     const DEFAULTS: &str = "--entity-type brokers --entity-default";
     let _permit = permit::shared();

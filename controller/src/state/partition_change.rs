@@ -251,6 +251,13 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 
     fn elect(&mut self, image: &ClusterImage, change: &mut PartitionChange) {
+        // An intact last leader has every committed record, and the ELR stays complete under it.
+        if let Some(leader) = self.recovery_leader
+            && self.recovery_leader == self.partition.intact_last_leader()
+            && !self.target_elr.is_empty()
+        {
+            self.target_elr.push(leader);
+        }
         let eligible = if self.target_isr.is_empty() { &self.target_elr } else { &self.target_isr };
         let is_valid = |node: NodeId| {
             eligible.contains(&node)

@@ -255,17 +255,18 @@ impl ControllerState {
         for key in self.recoveries.partitions.keys() {
             let Some(logs) = self.logs_of(*key) else { continue };
             let partition = logs.partition;
-            let is_recoverable = partition.needs_comparison() || partition.is_last_leader_intact;
-            if !is_recoverable || self.skips_comparison(partition) {
+            let compares = !self.skips_comparison(partition);
+            if compares && let Some(leader) = logs.choose(now, skipped) {
+                elected.push((*key, leader));
                 continue;
             }
-            if let Some(leader) = logs.choose(now, skipped) {
-                elected.push((*key, leader));
-            } else if partition.needs_comparison() {
-                waiting.push(*key);
-                let absent = partition.replicas.iter().filter(|id| !logs.is_electable(**id));
-                awaited.extend(absent.map(|id| id.get()));
-            }
+            let needed = match compares && partition.needs_comparison() {
+                true => partition.replicas.clone(),
+                false => partition.awaited_complete_replicas(),
+            };
+            let absent = Vec::from_iter(needed.into_iter().filter(|id| !logs.is_electable(*id)));
+            waiting.extend((!absent.is_empty()).then_some(*key));
+            awaited.extend(absent.into_iter().map(NodeId::get));
         }
         for ((topic, index), leader) in elected {
             self.elect(topic, index, Some(Election::Online), |builder| {

@@ -70,8 +70,11 @@ impl Runner<'_> {
     pub(crate) fn note_durability(&mut self, tally: Option<Tally>) {
         let coverage = self.cluster.host().simulation().map(|it| it.coverage());
         self.omissions.extend(coverage.as_ref().and_then(|it| it.unchecked_writes_notice()));
+        let simulation = self.cluster.host().simulation();
+        let requires_survivors = simulation.is_some_and(|it| it.checker().requires_survivors());
         let reason = match (coverage, tally) {
             (Some(coverage), _) if !coverage.allows_data_loss => return,
+            (Some(_), _) if requires_survivors => " that only damaged replicas had".to_owned(),
             (Some(_), _) => ", because the run allows data loss".to_owned(),
             (None, Some(Tally { lost: 0, unreported_partitions: 1.., .. })) => {
                 ", because no node reports the partitions".to_owned()

@@ -16,6 +16,7 @@ use super::survey::Survey;
 use super::{Log, Removal, epoch_entries};
 use crate::disk::{Disk, OpenMode};
 use crate::error::{IoContext, Result};
+use crate::log_dir::note_lost_writes;
 use crate::manifest::{Doubt, Manifest, SegmentEntry};
 use crate::segment::{Segment, remove_if_exists};
 use crate::{checkpoint, files};
@@ -169,6 +170,7 @@ impl<D: Disk> Log<D> {
             (Decision::SetAside | Decision::Remove, _) => {
                 if decision == Decision::SetAside {
                     at.end = None;
+                    note_lost_writes(&self.disk, &self.dir)?;
                     self.keep_as_stray(base, now)?;
                 }
                 for extension in SEGMENT_FILES {

@@ -12,6 +12,7 @@ use protocol::Uuid;
 use super::{LOCK, LogDir};
 use crate::checkpoint::META_PROPERTIES;
 use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::error::IoContext;
 
 /// The controller asks only for the last incarnation that it registered. Later ones crashed before that.
 const MAX_INCARNATIONS: usize = 16;
@@ -56,13 +57,20 @@ pub fn forget_incarnations(disk: &impl Disk, dir: &Path) -> io::Result<()> {
     }
 }
 
+/// Empties the list before recovery discards records of the log in `partition_dir`.
+pub(crate) fn note_lost_writes(disk: &impl Disk, partition_dir: &Path) -> crate::Result<()> {
+    let Some(dir) = partition_dir.parent() else { return Ok(()) };
+    forget_incarnations(disk, dir).at("truncate", &dir.join(LOCK))
+}
+
 #[cfg(test)]
 mod tests {
-    use protocol::NodeId;
+    use protocol::{NodeId, TopicPartition};
+    use replication::time::{Instant, Now};
 
     use super::*;
     use crate::memory::{CrashKind, SimDisk, SimRandom};
-    use crate::{Identity, RealDisk};
+    use crate::{Identity, LoadOptions, LogConfig, RealDisk};
 
     const FIRST: Uuid = Uuid([1; 16]);
 
@@ -82,6 +90,30 @@ mod tests {
             disk.open(&path.join(LOCK), OpenMode::ReadWrite).unwrap().sync_data().unwrap();
             disk.crash(CrashKind::LoseUnsynced, &mut SimRandom::new(seed));
             assert_eq!(open(&disk, path).incarnations(), []);
+        }
+    }
+
+    #[test]
+    fn recovery_keeps_the_list_only_if_it_truncates_an_interrupted_append() {
+        let now = Now { monotonic: Instant::ZERO, wall_clock_ms: 1 };
+        let config_of = |_: &TopicPartition| LogConfig::default();
+        // The size of a segment whose first batch is invalid, and the length in that batch's header.
+        for (size_bytes, length, is_kept) in
+            [(4096, 5000, true), (4000, 5000, false), (4096, 99, false)]
+        {
+            let (disk, path) = (SimDisk::new(), Path::new("/data"));
+            let dir = open(&disk, path);
+            dir.set_incarnations(&[FIRST]);
+            let listed = [(TopicPartition::new("t", 0), protocol::Offset::ZERO)].into();
+            dir.write_recovery_points(&listed).unwrap();
+            disk.create_dir_all(&path.join("t-0")).unwrap();
+            let segment = path.join("t-0/00000000000000000000.log");
+            let segment = disk.open(&segment, OpenMode::Create).unwrap();
+            segment.write_at(&[&u32::to_be_bytes(length)], 8).unwrap();
+            segment.set_len(size_bytes).unwrap();
+            dir.load(LoadOptions { config_of: &config_of, threads: 1 }, now).unwrap();
+            assert_eq!(segment.len().unwrap(), 0);
+            assert_eq!(dir.incarnations() == [FIRST], is_kept, "{size_bytes} {length}");
         }
     }
 

@@ -241,6 +241,8 @@ impl Plan {
         // Controllers need it too, because they decide which replicas are eligible leaders.
         if let Some(min_isr) = self.spec.default_min_isr(self.brokers().count()) {
             set(testkit_model::internal::MIN_ISR_KEY, &min_isr.to_string());
+            // A test that kills every broker and starts only the last leader can then still consume.
+            set(broker::core::log_manager::LEADER_HIGH_WATERMARKS_KEY, "true");
         }
         if let Some(rack) = testkit_model::internal::rack_in(racks, &self.topology, node.id) {
             set("broker.rack", rack);

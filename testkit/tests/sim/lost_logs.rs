@@ -197,13 +197,22 @@ fn c09_a_volume_snapshot_yields_to_a_longer_log() -> Result<()> {
 
 #[test]
 fn c09_a_last_leader_that_may_have_lost_writes_waits_for_the_intact_replica() -> Result<()> {
-    for loss in ["power loss", "power loss, then a kill", "volume snapshot"] {
+    for loss in ["power loss", "power loss, then a kill", "volume snapshot", "invalid batch"] {
         let mut simulation = two_replicas(1)?;
         let backup = simulation.back_up(VICTIM);
         write(&mut simulation, 5, -1, RECORDS)?;
         end_both(&mut simulation, false)?;
         if loss == "volume snapshot" {
             simulation.restore(VICTIM, &backup)?;
+        } else if loss == "invalid batch" {
+            // Without the checkpoint, only the batch itself shows the loss.
+            let disk = simulation.node(VICTIM).disk.clone();
+            for (path, _) in disk.files(&log_dir(0), "replication-offset-checkpoint") {
+                disk.remove_file(&path)?;
+            }
+            let segments = disk.files(&log_dir(0).join(format!("{TOPIC}-0")), ".log");
+            let (path, bytes) = segments.last().context("no segment")?;
+            disk.flip_bit(path, bytes.len() - 2, 0)?;
         } else {
             simulation.power_loss(VICTIM)?;
         }
@@ -221,7 +230,11 @@ fn c09_a_last_leader_that_may_have_lost_writes_waits_for_the_intact_replica() ->
 #[test]
 fn c09_a_killed_last_leader_leads_again_without_the_others() -> Result<()> {
     for min_isr in ["1", "2"] {
-        let mut simulation = cluster(5, &[5, 4], &[("min.insync.replicas", min_isr)], &[])?;
+        let mut setup = SimSetup::new(11)
+            .set("highwater.leader.high.watermarks.enable", true)
+            .set("replica.high.watermark.checkpoint.interval.ms", 3_600_000);
+        setup.cluster.brokers = 5;
+        let mut simulation = cluster_of(setup, &[5, 4], &[("min.insync.replicas", min_isr)])?;
         write(&mut simulation, 5, -1, RECORDS)?;
         end_both(&mut simulation, false)?;
         // This incarnation never registers.
@@ -229,8 +242,39 @@ fn c09_a_killed_last_leader_leads_again_without_the_others() -> Result<()> {
         end(&mut simulation, VICTIM, false)?;
         simulation.start(VICTIM)?;
         assert_eq!(simulation.wait_for_leader(TOPIC, 0, None)?, VICTIM);
-        assert_eq!(simulation.values(VICTIM, TOPIC, 0).len(), RECORDS);
+        assert_eq!(offsets(&simulation, 5), (RECORDS as i64, RECORDS as i64));
     }
+    Ok(())
+}
+
+#[test]
+fn h12_a_recorded_high_watermark_does_not_apply_to_records_that_replaced_the_committed_ones()
+-> Result<()> {
+    let mut setup = SimSetup::new(11)
+        .set("highwater.leader.high.watermarks.enable", true)
+        .set("replica.high.watermark.checkpoint.interval.ms", 3_600_000);
+    (setup.cluster.brokers, setup.model.unclean_elections) = (5, true);
+    let mut simulation = cluster_of(setup, &[5, 4], &[("min.insync.replicas", "2")])?;
+    write(&mut simulation, 5, -1, RECORDS)?;
+    let table = |simulation: &Simulation| {
+        simulation.node(VICTIM).disk.files(&log_dir(0), "leader-high-watermarks").remove(0)
+    };
+    let (path, outdated) = table(&simulation);
+    end_both(&mut simulation, false)?;
+    for node in [INTACT, VICTIM] {
+        simulation.power_loss(node)?;
+        simulation.start(node)?;
+    }
+    healthy(&mut simulation)?;
+    assert_eq!(offsets(&simulation, 5), (0, 0));
+    end(&mut simulation, INTACT, false)?;
+    simulation.wait_for_isr(TOPIC, 0, &[5])?;
+    write(&mut simulation, 5, 1, RECORDS)?;
+    end(&mut simulation, VICTIM, false)?;
+    simulation.node(VICTIM).disk.open(&path, OpenMode::Truncate)?.write_at(&[&outdated], 0)?;
+    simulation.start(VICTIM)?;
+    let replica = simulation.replica(VICTIM, TOPIC, 0).context("no replica")?;
+    assert_eq!((replica.high_watermark.get(), replica.log_end.get()), (0, RECORDS as i64));
     Ok(())
 }
 

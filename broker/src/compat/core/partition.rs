@@ -27,7 +27,8 @@ impl<D: Disk> Replica<D> {
     }
 
     fn cast<E: Disk>(self) -> Replica<E> {
-        Replica { state: self.state, log: self.log.cast(), guards: self.guards }
+        let Replica { state, log, guards, high_watermark_entry } = self;
+        Replica { state, log: log.cast(), guards, high_watermark_entry }
     }
 }
 
@@ -138,7 +139,7 @@ fn placeholder() -> Replica {
     let log = log.expect("a new disk in memory has no faults");
     let facts = LogFacts { log_start: Offset::ZERO, log_end: log.log_end(), first_unstable: None };
     let state = PartitionState::new(NodeId::NONE, name, Default::default(), &facts, None);
-    Replica { state, log, guards: Default::default() }
+    Replica { state, log, guards: Default::default(), high_watermark_entry: None }
 }
 
 /// A locked partition. A reference cannot change its disk type without `unsafe`, so this guard

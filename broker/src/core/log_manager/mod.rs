@@ -40,7 +40,7 @@ pub(crate) use descriptors::RETRY_BACKOFF;
 pub use dirs::{DirDescription, DirToLoad, open_dirs, previous_broker_epoch};
 pub(crate) use maintenance::Periodic;
 pub(crate) use placement::{CreateError, DirSizes};
-pub use recovery::{OpenReplicas, StartupError};
+pub use recovery::{LEADER_HIGH_WATERMARKS_KEY, OpenReplicas, StartupError};
 pub use workers::DiskWorkers;
 
 /// The broker settings that the log manager uses.
@@ -128,6 +128,8 @@ pub struct LogManager {
     flush_queue: Mutex<flusher::FlushQueue>,
     moves: moves::Moves,
     workers: OnceLock<Box<dyn DiskWorkers>>,
+    /// It is in the first log directory that could be loaded, and covers the logs of all.
+    leader_high_watermarks: OnceLock<Arc<storage::log_dir::LeaderHighWatermarks>>,
     counts: Arc<ReplicaCounts>,
 }
 

@@ -132,6 +132,13 @@ impl LogManager {
         checkpoint: Option<protocol::Offset>,
     ) -> Replica {
         log.defer_flushes();
+        let table = self.leader_high_watermarks.get();
+        let (high_watermark_entry, recorded) = table.map(|table| table.entry_of(&log)).unzip();
+        let recorded = recorded.flatten().filter(|recorded| Some(*recorded) > checkpoint);
+        if let Some(recorded) = recorded {
+            log.on_high_watermark(recorded);
+        }
+        let checkpoint = recorded.or(checkpoint);
         let facts = LogFacts {
             log_start: log.log_start_offset(),
             log_end: log.log_end(),
@@ -146,7 +153,7 @@ impl LogManager {
         );
         replication::internal::set_rules(&mut state, self.rules());
         storage::internal::set_rules(&mut log, self.rules());
-        Replica { state, log, guards: VerificationGuards::default() }
+        Replica { state, log, guards: VerificationGuards::default(), high_watermark_entry }
     }
 
     /// The rules that this broker follows.

@@ -26,6 +26,9 @@ use crate::core::host::Host;
 use crate::core::partition::Partition;
 use crate::core::settings::{SettingsReader, TopicSettings};
 
+/// Whether a leader records each high watermark, so that it survives a kill (H12).
+pub const LEADER_HIGH_WATERMARKS_KEY: &str = "highwater.leader.high.watermarks.enable";
+
 /// Returns the settings of a topic.
 type SettingsOf<'a> = &'a (dyn Fn(&TopicPartition) -> Arc<TopicSettings> + Sync);
 
@@ -105,6 +108,7 @@ impl LogManager {
             flush_queue: Mutex::default(),
             moves: Default::default(),
             workers: OnceLock::new(),
+            leader_high_watermarks: OnceLock::new(),
             counts,
         };
         let moves = manager.recover_moves(&mut open.dirs)?;
@@ -124,6 +128,9 @@ impl LogManager {
                 Err(error) => Err(error.to_string()),
             };
             let offline = loaded.is_err();
+            if !offline && let Ok(dir) = &opened {
+                manager.open_leader_high_watermarks(dir);
+            }
             manager.dirs.lock().push(DirState {
                 path: path.clone(),
                 id,
@@ -194,6 +201,23 @@ impl LogManager {
         let all = [&earlier[..], &[incarnation]].concat();
         dirs.values().for_each(|dir| dir.set_incarnations(&all));
         earlier
+    }
+
+    fn open_leader_high_watermarks(&self, dir: &LogDir) {
+        let value = self.config.static_configs.get(LEADER_HIGH_WATERMARKS_KEY);
+        let is_enabled = value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+            // In Kafka, a restarted leader has only the checkpoint.
+            && !self.rules().has(HistoricalBug::LastKnownLeaderTrusted);
+        if !is_enabled || self.leader_high_watermarks.get().is_some() {
+            return;
+        }
+        match dir.open_leader_high_watermarks() {
+            Ok(table) => drop(self.leader_high_watermarks.set(table)),
+            Err(error) => {
+                let dir = dir.path().display();
+                tracing::warn!(%dir, %error, "cannot open the table of the leaders' high watermarks");
+            }
+        }
     }
 
     /// Loads one directory. The outer error is fatal; the inner one only takes the directory

@@ -27,6 +27,7 @@ use replication::isr::IsrProposal;
 use replication::partition::{Effects, FetchIsolation, LogFacts, PartitionState, Wake};
 use replication::trace::Event;
 use storage::internal::{damage, lost_prefix};
+use storage::log_dir::HighWatermarkEntry;
 use storage::{Disk, DynDisk, Log, LogError};
 
 use crate::core::counts::TopicCounts;
@@ -50,6 +51,8 @@ pub struct Replica<D: Disk = DynDisk> {
     pub log: Log<D>,
     /// Transaction verification state (KIP-890).
     pub guards: VerificationGuards,
+    /// Where a leader records each high watermark, if the broker does that (H12).
+    pub(crate) high_watermark_entry: Option<HighWatermarkEntry>,
 }
 
 /// A follower's new copy of its compacted log, until it replaces that log (T13).
@@ -171,6 +174,13 @@ impl<D: Disk> Replica<D> {
         }
         if let Some(moved) = effects.high_watermark {
             self.log.on_high_watermark(moved.to.offset);
+            // With a minimum of 1, a restarted leader commits its whole log by itself.
+            if let Some(entry) = &mut self.high_watermark_entry
+                && self.state.is_leader()
+                && self.state.effective_min_isr() > 1
+            {
+                entry.record(&self.log, moved.to.offset);
+            }
         }
         Ok(DeferredEffects {
             propose: effects.propose,

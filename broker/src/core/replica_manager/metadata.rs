@@ -184,6 +184,12 @@ impl ReplicaManager {
         }
         let files = is_unclean.then(|| partition.lock_files());
         let mut replica = partition.lock();
+        let facts = replica.facts();
+        if replica.state.prepare_log_restart(registration, &facts).is_some() {
+            // The fetcher has truncated the log since the check above.
+            changes.stop.push(id);
+            return false;
+        }
         let raised = is_unclean.then(|| raise_removal_offset(&mut replica.log, registration));
         let is_damaged = damage(&replica.log).is_some();
         replica.state.set_log_start_doubted(is_damaged);

@@ -273,7 +273,7 @@ fn an_intact_last_leader_does_not_wait_for_the_elr_c09() {
     cluster.report(1, LONG, false);
     assert_eq!(cluster.elr_state(), (-1, vec![], vec![2], vec![1]));
     cluster.wait(SESSION_MS, &[(1, LONG)]);
-    assert_eq!(cluster.leader(), 1);
+    assert_eq!(cluster.elr_state(), (1, vec![1], vec![2], vec![]));
 }
 
 #[test]

@@ -275,6 +275,11 @@ impl Checker {
         self.requires_survivors = requires_survivors;
     }
 
+    /// Whether the only loss that is allowed is that of records whose last copy a fault has destroyed.
+    pub fn requires_survivors(&self) -> bool {
+        self.requires_survivors
+    }
+
     /// The faults that the checks allow for so far.
     pub fn model(&self) -> FaultModel {
         self.model

@@ -42,7 +42,9 @@ impl Run<'_> {
         damaged.extend((!corrupt.repair).then_some(node));
         let is_last_copy = isr.iter().all(|member| *member == node || damaged.contains(member));
         drop(injected);
-        if is_last_copy {
+        if is_last_copy && corrupt.repair {
+            self.expect_destroyed_records();
+        } else if is_last_copy {
             self.expect_data_loss();
         }
         let (first, last) = (offsets.start, offsets.end - 1);

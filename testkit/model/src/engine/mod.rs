@@ -361,6 +361,12 @@ impl Run<'_> {
         self.driver.expect_data_loss();
         self.observer.on_data_loss();
     }
+
+    /// Tells the invariant checkers that the action may destroy the last copy of committed records.
+    fn expect_destroyed_records(&mut self) {
+        self.driver.expect_destroyed_records();
+        self.observer.on_data_loss();
+    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

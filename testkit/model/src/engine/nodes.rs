@@ -117,8 +117,7 @@ impl Run<'_> {
         });
         drop(injected);
         if is_last_copy {
-            self.driver.expect_destroyed_records();
-            self.observer.on_data_loss();
+            self.expect_destroyed_records();
         }
         Ok(())
     }
