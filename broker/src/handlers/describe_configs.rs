@@ -392,7 +392,7 @@ mod tests {
 
     /// The number of broker keys that Kafka lacks. All other expected values in these tests were
     /// measured on Kafka 4.4.0.
-    const HIGHWATER_ONLY_KEYS: usize = 9;
+    const HIGHWATER_ONLY_KEYS: usize = 10;
 
     #[test]
     fn source_and_synonyms_follow_config_precedence() {

@@ -15,7 +15,7 @@ fn rejection(key: &str, value: &str) -> String {
 
 #[test]
 fn catalogues_and_defaults_parse() {
-    assert_eq!(ConfigCatalogue::broker().iter().count(), 398);
+    assert_eq!(ConfigCatalogue::broker().iter().count(), 399);
     assert_eq!(ConfigCatalogue::topic().iter().count(), 38);
     assert_eq!(ConfigCatalogue::group().iter().count(), 27);
     assert_eq!(ConfigCatalogue::client_metrics().iter().count(), 3);

@@ -5,6 +5,7 @@ description: |
   waits for the followers however long that takes (C09). In the second outage the leader is only
   killed. Its operating system has kept every write, so it leads again by itself.
 rules: [C09]
+only: [simulated, real]
 cluster:
   brokers: 3
   controllers: 1

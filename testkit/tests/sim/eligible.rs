@@ -13,12 +13,14 @@ use crate::support::{TOPIC, cluster, until, write};
 const LEADER: NodeId = NodeId(4);
 const ELIGIBLE: NodeId = NodeId(5);
 
-/// Takes both replicas down: the follower shuts down cleanly, then the leader crashes.
+/// Takes both replicas down: the follower shuts down cleanly, then the leader loses power. It has
+/// flushed every record, but cannot prove that.
 fn without_a_leader() -> Result<Simulation> {
-    let mut simulation = cluster(5, &[4, 5], &[("min.insync.replicas", "2")], &[])?;
+    let config = [("min.insync.replicas", "2"), ("flush.messages", "1")];
+    let mut simulation = cluster(5, &[4, 5], &config, &[])?;
     write(&mut simulation, 4, -1, 3)?;
     simulation.stop_and_wait(ELIGIBLE)?;
-    simulation.crash(LEADER, CrashKind::KeepPageCache)?;
+    simulation.power_loss(LEADER)?;
     simulation.run_for(Duration::from_secs(3))?;
     Ok(simulation)
 }
